@@ -35,6 +35,7 @@ use std::{ops::Range, sync::Arc};
 ///
 /// An operation reads the state and returns records. It may change only what a failover would lose anyway, such as
 /// sessions and pending requests; everything else changes in [`Self::apply`]. A failed append therefore needs no undo.
+/// A change that no record holds, and that must not outlast a failed append, is returned as a [`Self::Prepared`].
 pub trait CoordinatorShard: Send + Sized + 'static {
     /// The coordinator's name in log messages, such as `group coordinator`.
     const NAME: &'static str;
@@ -47,6 +48,8 @@ pub trait CoordinatorShard: Send + Sized + 'static {
     type Loader: Send;
     /// One change of the durable state.
     type Record: Send;
+    /// A change that the log does not store, and that takes effect only with the records of its operation.
+    type Prepared: Send;
     /// The response to a request that waits for a later operation or a timeout.
     type Response: Send;
 
@@ -108,11 +111,11 @@ pub trait CoordinatorShard: Send + Sized + 'static {
     }
 
     /// Applies a record that an operation returned and that is now in the log. `start` is the offset of the
-    /// operation's first record.
-    fn apply(&mut self, start: Offset, record: &Self::Record);
+    /// operation's first record. Takes the changes that belong to this record out of the operation's `prepared`.
+    fn apply(&mut self, start: Offset, record: &Self::Record, prepared: &mut Vec<Self::Prepared>);
 
-    /// Ends an operation whose records, if it has any, are all applied.
-    fn on_applied(&mut self, _clock: CoordinatorTime) {}
+    /// Ends an operation whose records, if it has any, are all applied. Makes the rest of its prepared changes.
+    fn on_applied(&mut self, _prepared: Vec<Self::Prepared>, _clock: CoordinatorTime) {}
 
     /// Ends an operation none of whose records were appended. The request that ran it gets an error.
     fn on_append_failed(&mut self, _records: &[Self::Record]) {}
@@ -139,8 +142,9 @@ pub trait CoordinatorShard: Send + Sized + 'static {
     fn on_timers_postponed(&mut self, _clock: CoordinatorTime) {}
 }
 
-/// The records and responses of one operation on a shard.
-pub type ShardEffects<S> = Effects<<S as CoordinatorShard>::Record, <S as CoordinatorShard>::Response>;
+/// The records, prepared changes and responses of one operation on a shard.
+pub type ShardEffects<S> =
+    Effects<<S as CoordinatorShard>::Record, <S as CoordinatorShard>::Response, <S as CoordinatorShard>::Prepared>;
 
 /// The partition and the leader epoch that a shard belongs to, and what it may read of the broker.
 pub struct ShardContext<S: CoordinatorShard> {

@@ -28,28 +28,32 @@ pub struct Ticket(pub u64);
 /// records and all that the operation observed are committed.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
-pub struct Effects<Record, Response> {
+pub struct Effects<Record, Response, Prepared> {
     /// The records to append.
     pub records: Vec<Record>,
+    /// The changes of state that the log does not store, and that take effect only with these records. The caller
+    /// passes them back when it applies the records, even if there are none, and drops them if the append fails.
+    pub prepared: Vec<Prepared>,
     /// The responses to send, each with the ticket of its request.
     pub responses: Vec<(Ticket, Response)>,
 }
 
-impl<Record, Response> Default for Effects<Record, Response> {
+impl<Record, Response, Prepared> Default for Effects<Record, Response, Prepared> {
     fn default() -> Self {
-        Self { records: Vec::new(), responses: Vec::new() }
+        Self { records: Vec::new(), prepared: Vec::new(), responses: Vec::new() }
     }
 }
 
-impl<Record, Response> Effects<Record, Response> {
+impl<Record, Response, Prepared> Effects<Record, Response, Prepared> {
     /// Creates effects with one response and no records.
     pub fn response(ticket: Ticket, response: Response) -> Self {
-        Self { records: Vec::new(), responses: vec![(ticket, response)] }
+        Self { responses: vec![(ticket, response)], ..Self::default() }
     }
 
-    /// Appends the records and responses of `more`.
+    /// Appends the records, prepared changes and responses of `more`.
     pub fn extend(&mut self, more: Self) {
         self.records.extend(more.records);
+        self.prepared.extend(more.prepared);
         self.responses.extend(more.responses);
     }
 }

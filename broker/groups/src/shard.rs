@@ -2,13 +2,15 @@
 //! and offset expiration.
 //!
 //! The broker's coordinator passes it one request at a time, appends the resulting records, and applies them with
-//! [`GroupShard::apply`]. If the append fails, it calls [`GroupShard::on_append_failed`] instead. A new coordinator
-//! rebuilds the shard from the log with [`GroupShard::load`]. Source: Kafka's `GroupCoordinatorShard`.
+//! [`GroupShard::apply`] and [`GroupShard::on_applied`], together with the request's [`PreparedChange`]s. If the append
+//! fails, it drops those and calls [`GroupShard::on_append_failed`] instead. A new coordinator rebuilds the shard from
+//! the log with [`GroupShard::load`]. Source: Kafka's `GroupCoordinatorShard`.
 
 mod group;
 mod migration;
 mod modern;
 mod offset_commit;
+mod prepared;
 mod recorded;
 mod replayed;
 mod share;
@@ -22,19 +24,19 @@ pub use crate::classic::{
 };
 pub use group::{GroupListing, GroupType};
 pub use offset_commit::{Committer, PartitionCommit};
+pub use prepared::PreparedChange;
 pub use protocol::coordinator::CoordinatorTime;
 pub use replayed::ReplayedState;
 pub use share::ShareResult;
 
 use crate::{
     classic::{self, ClassicGroup, JoinResponse, SyncResponse},
-    consumer::{ConsumerGroupConfig, SessionRefresh, Topics},
+    consumer::{ConsumerGroupConfig, Topics},
     effects::{Effects, Ticket},
     ids::{Generation, GroupId, InstanceId, MemberId, TopicName},
     migration::MigrationPolicy,
     offsets::{GroupOffsets, OffsetStore},
     record::{ClassicGroupValue, Record},
-    streams::StreamsRefresh,
 };
 use collections::{SortedMap, SortedSet};
 use group::Group;
@@ -43,7 +45,6 @@ use protocol::{
     ids::{MonotonicMillis, WallMillis},
     share::StateEpoch,
 };
-use std::time::Duration;
 use uuid::Uuid;
 
 /// The maximum number of protocols in a JoinGroup. Clients send only a few, and matching them between members is
@@ -93,17 +94,6 @@ pub struct GroupShard {
     offsets: OffsetStore,
     /// The latest record of each classic group; used only while the log is loaded.
     loading: SortedMap<GroupId, ClassicGroupValue>,
-    /// The classic groups that replace the present groups once the records of the last operation are applied. They
-    /// hold more than their records do: all protocols of each member, and the pending requests.
-    successors: SortedMap<GroupId, ClassicGroup>,
-    /// The session to refresh once the records of the last request are applied.
-    pending_refresh: Option<(GroupId, SessionRefresh)>,
-    /// The same for a member of a share group, with its session timeout.
-    pending_share_refresh: Option<(GroupId, MemberId, Duration)>,
-    /// The same for a streams group.
-    pending_streams_refresh: Option<(GroupId, StreamsRefresh)>,
-    /// Whether that request upgraded a classic group to a consumer group.
-    upgraded: bool,
     /// The next deadline of each group, ordered by time; `due_by_group` holds the same entries by group.
     due: SortedSet<(MonotonicMillis, GroupId)>,
     due_by_group: SortedMap<GroupId, MonotonicMillis>,
@@ -122,11 +112,6 @@ impl GroupShard {
             last_state_epoch: StateEpoch(0),
             offsets: OffsetStore::default(),
             loading: SortedMap::new(),
-            successors: SortedMap::new(),
-            pending_refresh: None,
-            pending_share_refresh: None,
-            pending_streams_refresh: None,
-            upgraded: false,
             due: SortedSet::new(),
             due_by_group: SortedMap::new(),
             expiry_at: None,
@@ -192,8 +177,21 @@ impl GroupShard {
         all.iter().for_each(|group| self.schedule(group));
     }
 
-    /// Applies a record that this shard produced and that is now in the log.
-    pub fn apply(&mut self, record: &Record) {
+    /// Applies a record that this shard produced and that is now in the log. `prepared` is from the same operation.
+    /// If it has a successor for the record's classic group, that successor leaves it and becomes the group.
+    pub fn apply(&mut self, record: &Record, prepared: &mut Vec<PreparedChange>) {
+        if let Record::ClassicGroup { group, value: Some(_) } = record
+            && let Some(successor) = prepared::take_successor(prepared, group)
+        {
+            self.groups.insert(group.clone(), Group::Classic(successor));
+            self.schedule(group);
+        } else {
+            self.apply_record(record);
+        }
+    }
+
+    /// Applies a record for which nothing was prepared.
+    fn apply_record(&mut self, record: &Record) {
         match record {
             Record::Offset { group, topic, partition, value } => {
                 self.offsets.apply(group, topic, *partition, value.as_ref());
@@ -208,9 +206,7 @@ impl GroupShard {
                 self.schedule(group);
             }
             Record::ClassicGroup { group, value: Some(value) } => {
-                if let Some(successor) = self.successors.remove(group) {
-                    self.groups.insert(group.clone(), Group::Classic(successor));
-                } else if let Some(classic) = self.groups.get_mut(group).and_then(Group::classic_mut) {
+                if let Some(classic) = self.groups.get_mut(group).and_then(Group::classic_mut) {
                     classic.apply(value);
                 }
                 self.schedule(group);
@@ -227,14 +223,9 @@ impl GroupShard {
         }
     }
 
-    /// Call instead of [`Self::apply`] if none of an operation's records were appended. Drops what the operation had
-    /// prepared, and restores the timers of its groups, so that a timeout returns its records again.
+    /// Call instead of [`Self::apply`] if none of an operation's records were appended. Restores the timers of its
+    /// groups, so that a timeout returns its records again.
     pub fn on_append_failed(&mut self, records: &[Record]) {
-        self.successors.clear();
-        self.pending_refresh = None;
-        self.pending_share_refresh = None;
-        self.pending_streams_refresh = None;
-        self.upgraded = false;
         records.iter().for_each(|record| self.schedule(record.group()));
     }
 
@@ -279,19 +270,19 @@ impl GroupShard {
                 if successor.size() + successor.pending() == 0 {
                     return joined;
                 }
-                self.successors.insert(group.clone(), successor);
                 records.extend(joined.records);
-                return Effects { records, responses: joined.responses };
+                let prepared = vec![PreparedChange::successor(group, successor)];
+                return Effects { records, prepared, responses: joined.responses };
             }
             Some(Group::Classic(existing)) if existing.is_recorded_join(&request) => {
                 let mut successor = existing.clone();
-                let effects = successor.join(request, ticket, random, clock.now, clock.wall);
+                let mut effects = successor.join(request, ticket, random, clock.now, clock.wall);
                 if effects.records.is_empty() {
                     // The join was rejected or started a rebalance, which is a change of membership only.
                     self.groups.insert(group.clone(), Group::Classic(successor));
                     self.schedule(group);
                 } else {
-                    self.successors.insert(group.clone(), successor);
+                    effects.prepared.push(PreparedChange::successor(group, successor));
                 }
                 return effects;
             }
@@ -433,7 +424,7 @@ impl GroupShard {
             draft.remove_deleted_topics(topics);
             records.extend(draft.records);
         }
-        records.iter().for_each(|record| self.apply(record));
+        records.iter().for_each(|record| self.apply_record(record));
         records
     }
 

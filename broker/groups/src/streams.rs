@@ -156,7 +156,8 @@ impl VolatileState {
 }
 
 /// What a heartbeat changes outside the log. It takes effect after the heartbeat's records, and only with them.
-pub(crate) struct StreamsRefresh {
+#[derive(Debug)]
+pub struct StreamsRefresh {
     volatile: VolatileState,
     session_timeout: Duration,
     /// The sender, unless it has left.

@@ -43,7 +43,7 @@ use protocol::{
 use runtime::{
     buggify,
     disk::Patience,
-    reachable,
+    mutant, reachable,
     sync::{Lock, LockGuard, LockRank, Notify, oneshot},
     time::{self, Instant},
 };
@@ -113,11 +113,11 @@ struct Active<S: CoordinatorShard> {
 
 impl<S: CoordinatorShard> Active<S> {
     /// Applies a record of the operation that was appended last, from the offset `start`.
-    fn apply(&mut self, start: Offset, record: &S::Record) {
+    fn apply(&mut self, start: Offset, record: &S::Record, prepared: &mut Vec<S::Prepared>) {
         if let Some(undo) = self.machine.undo(record) {
             self.undo_log.push_back((self.written_end, undo));
         }
-        self.machine.apply(start, record);
+        self.machine.apply(start, record, prepared);
     }
 
     fn lock_to_write(&self) -> Result<LockGuard<'_, Replica>, ErrorCode> {
@@ -165,8 +165,9 @@ impl CommitBarrier {
     /// # Errors
     /// `NOT_COORDINATOR` if the leader steps down first; `COORDINATOR_NOT_AVAILABLE` on timeout or with too few in-sync
     /// replicas. The operation may still take effect, and the client retries (`CoordinatorOperationExceptionHelper`).
+    #[mutant("coordinator-responds-before-commit", self.end => Offset::ZERO)]
     pub async fn committed(&self, deadline: Instant) -> Result<(), ErrorCode> {
-        let end = runtime::mutated!("coordinator-responds-before-commit", self.end, Offset::ZERO);
+        let end = self.end;
         let wait = match self.partition.lock() {
             Ok(mut replica) => replica.wait_committed(self.leader_epoch, end),
             Err(stalled) => Err(stalled.into()),
@@ -388,13 +389,14 @@ impl<S: CoordinatorShard> Shard<S> {
 
     /// Appends the records, applies them, and passes the responses to the waiting requests. Returns the barrier for the
     /// operation's own result.
+    #[mutant("applies-after-failed-append", appended.is_ok() => true)]
     fn apply_effects(
         &self,
         state: &mut ShardState<S>,
         effects: ShardEffects<S>,
         check: RecordCheck<S>,
     ) -> Result<CommitBarrier, ErrorCode> {
-        let Effects { records, responses } = effects;
+        let Effects { records, mut prepared, responses } = effects;
         let active = require_active(state)?;
         let mut appended = self.append_deferred(active, !records.is_empty());
         let end_before = active.written_end;
@@ -411,12 +413,12 @@ impl<S: CoordinatorShard> Shard<S> {
         }
         // An operation without records does not depend on the deferred ones, which stay queued.
         let appended = if records.is_empty() { Ok(()) } else { appended };
-        if runtime::mutated!("applies-after-failed-append", appended.is_ok(), true) {
+        if appended.is_ok() {
             for record in records.iter() {
-                active.apply(end_before, record);
+                active.apply(end_before, record, &mut prepared);
             }
             active.trim_undo_log(self.context.leader_epoch);
-            active.machine.on_applied(self.clock());
+            active.machine.on_applied(prepared, self.clock());
         } else {
             reachable!("coordinator keeps its state after a failed append");
             active.machine.on_append_failed(&records);

@@ -36,6 +36,7 @@ impl CoordinatorShard for Counter {
     type Config = ();
     type Loader = Self;
     type Record = u8;
+    type Prepared = ();
     type Response = u8;
 
     fn loader(_: &ShardContext<Self>) -> Self {
@@ -43,7 +44,7 @@ impl CoordinatorShard for Counter {
     }
 
     fn load(counter: &mut Self, _: &BatchHeader, _: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
-        value.into_iter().for_each(|value| counter.apply(Offset::ZERO, &value[0]));
+        value.into_iter().for_each(|value| counter.apply(Offset::ZERO, &value[0], &mut Vec::new()));
         Ok(())
     }
 
@@ -55,7 +56,7 @@ impl CoordinatorShard for Counter {
         (Bytes::from_static(b"key"), Some(Bytes::from(vec![*record])))
     }
 
-    fn apply(&mut self, _start: Offset, record: &u8) {
+    fn apply(&mut self, _start: Offset, record: &u8, _: &mut Vec<()>) {
         self.sum += record;
     }
 
@@ -69,7 +70,7 @@ impl CoordinatorShard for Counter {
 
     fn expire(&mut self, _: &ShardContext<Self>, clock: CoordinatorTime) -> ShardEffects<Self> {
         match self.waiting.take_if(|(deadline, _)| *deadline <= clock.now) {
-            Some((_, ticket)) => Effects { records: vec![1], responses: vec![(ticket, self.sum + 1)] },
+            Some((_, ticket)) => Effects { records: vec![1], ..Effects::response(ticket, self.sum + 1) },
             None => Effects::default(),
         }
     }
@@ -130,7 +131,7 @@ impl CounterBroker {
 
 /// Appends `records`, and returns the sum and the number of failed appends from before.
 async fn add(shard: &Shard<Counter>, records: &[u8]) -> Result<(u8, u8), ErrorCode> {
-    let effects = Effects { records: records.to_vec(), responses: Vec::new() };
+    let effects = Effects { records: records.to_vec(), ..Effects::default() };
     let (result, barrier) = shard.execute(|counter, _| ((counter.sum, counter.failed_appends), effects))?;
     barrier.committed(time::now() + TIMEOUT).await?;
     Ok(result)
@@ -254,7 +255,7 @@ fn records_of_update_are_appended_once_partition_accepts_them() {
         let mut broker = CounterBroker::start().await;
         broker.require_in_sync("2").await;
         broker.shard().update(|counter| {
-            counter.apply(Offset::ZERO, &4);
+            counter.apply(Offset::ZERO, &4, &mut Vec::new());
             vec![4]
         });
         broker.require_in_sync("1").await;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use collections::SortedSet;
 use groups::{
     record::{Record, ShareRecord},
-    shard::{DelayedResponse, GroupShard, GroupType},
+    shard::{DelayedResponse, GroupShard, GroupType, PreparedChange},
 };
 use metadata::record::ConfigResource;
 use protocol::{
@@ -17,7 +17,7 @@ use protocol::{
     ids::{MonotonicMillis, Offset},
     record_batch::{BatchHeader, EndTransactionMarker},
 };
-use runtime::{observe, sometimes};
+use runtime::{mutant, observe, sometimes};
 use std::{ops::Range, sync::Arc};
 
 /// The groups and the counters of one replay.
@@ -35,6 +35,7 @@ impl CoordinatorShard for GroupShard {
     type Config = CoordinatorConfig;
     type Loader = GroupLoader;
     type Record = Record;
+    type Prepared = PreparedChange;
     type Response = DelayedResponse;
 
     fn loader(context: &ShardContext<Self>) -> GroupLoader {
@@ -66,6 +67,7 @@ impl CoordinatorShard for GroupShard {
         Ok(())
     }
 
+    #[mutant("share-initialization-not-resumed", pending => SortedSet::new())]
     fn on_loaded(
         loader: GroupLoader,
         context: &ShardContext<Self>,
@@ -93,7 +95,7 @@ impl CoordinatorShard for GroupShard {
         for group in groups.share_group_ids() {
             let pending = groups.pending_state_epochs(group);
             sometimes!(!pending.is_empty(), "group coordinator loads an unconfirmed change of share state");
-            for epoch in runtime::mutated!("share-initialization-not-resumed", pending, SortedSet::new()) {
+            for epoch in pending {
                 share_state::start(context, group, epoch);
             }
         }
@@ -137,12 +139,12 @@ impl CoordinatorShard for GroupShard {
         }
     }
 
-    fn apply(&mut self, _start: Offset, record: &Record) {
-        GroupShard::apply(self, record);
+    fn apply(&mut self, _start: Offset, record: &Record, prepared: &mut Vec<PreparedChange>) {
+        GroupShard::apply(self, record, prepared);
     }
 
-    fn on_applied(&mut self, clock: CoordinatorTime) {
-        GroupShard::on_applied(self, clock);
+    fn on_applied(&mut self, prepared: Vec<PreparedChange>, clock: CoordinatorTime) {
+        GroupShard::on_applied(self, prepared, clock);
     }
 
     fn on_append_failed(&mut self, records: &[Record]) {

@@ -45,7 +45,7 @@ use protocol::{
         topic_name,
     },
 };
-use runtime::{mutated, reachable};
+use runtime::{mutant, reachable};
 use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
@@ -125,6 +125,11 @@ fn is_unserved(error: ErrorCode) -> bool {
 }
 
 /// Returns the code for an error of the coordinator: the client must ask again here, or else look up the coordinator.
+#[mutant(
+    "cut-off-coordinator-keeps-clients",
+    services.lifecycle.has_controller_within(services.server_config.session_timeout) => true
+)]
+#[mutant("unserved-fetch-is-always-redirected", !has_controller => true)]
 fn error_for_client(services: &Services, group: &GroupId, error: ErrorCode) -> ErrorCode {
     if !is_unavailable(error) {
         return error;
@@ -133,12 +138,8 @@ fn error_for_client(services: &Services, group: &GroupId, error: ErrorCode) -> E
     let coordinator = coordinator_of(&services.metadata.image(), group.as_str());
     let is_elsewhere = coordinator.is_some_and(|coordinator| coordinator != local);
     // A broker that is cut off does not learn of its successor (`GroupCoordinatorService.handleOffsetFetchException`).
-    let has_controller = mutated!(
-        "cut-off-coordinator-keeps-clients",
-        services.lifecycle.has_controller_within(services.server_config.session_timeout),
-        true
-    );
-    let may_be_fenced = mutated!("unserved-fetch-is-always-redirected", !has_controller, true);
+    let has_controller = services.lifecycle.has_controller_within(services.server_config.session_timeout);
+    let may_be_fenced = !has_controller;
     if is_elsewhere || may_be_fenced { ErrorCode::NotCoordinator } else { ErrorCode::CoordinatorLoadInProgress }
 }
 
@@ -188,6 +189,8 @@ async fn fetch_group(
     }
 }
 
+#[mutant("offset-fetch-is-not-retriable", error_for_client(services, group, error) => error)]
+#[mutant("deposed-coordinator-serves-offsets", require_stable && !probed.contains(&shard_id) => false)]
 async fn fetch(
     services: &Services,
     context: &RequestContext,
@@ -197,10 +200,10 @@ async fn fetch(
     require_stable: bool,
     probed: &mut ProbedShards,
 ) -> Result<FetchedOffsets, ErrorCode> {
-    let for_client = |error| mutated!("offset-fetch-is-not-retriable", error_for_client(services, group, error), error);
+    let for_client = |error| error_for_client(services, group, error);
     let shard = shard_for(services, context, AclOperation::Describe, group.as_str()).map_err(for_client)?;
     let shard_id = (shard.context().tp, shard.context().leader_epoch);
-    let probes = mutated!("deposed-coordinator-serves-offsets", require_stable && !probed.contains(&shard_id), false);
+    let probes = require_stable && !probed.contains(&shard_id);
     if probes {
         shard.wait_until_unfrozen().await;
     }
@@ -212,7 +215,7 @@ async fn fetch(
         {
             reject_unstable(fetched, groups.pending_offsets(), group.as_str(), requested.is_none());
         }
-        (fetched, Effects { records: Vec::from_iter(probes.then(Record::no_op)), responses: Vec::new() })
+        (fetched, Effects { records: Vec::from_iter(probes.then(Record::no_op)), ..Effects::default() })
     });
     if probes && pending.is_ok() {
         probed.insert(shard_id);
@@ -347,11 +350,12 @@ fn unserved_topic(name: TopicName, indexes: &[i32]) -> OffsetFetchResponseTopic 
 }
 
 /// Like [`unserved_topic`], for the versions with several groups. A version has either the name or the id.
+#[mutant("unserved-fetch-has-no-offset", UNSERVED_OFFSET => Offset::UNKNOWN.0)]
 fn unserved_topic_of_group(topic: OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
     let errors = topic.partition_indexes.iter().map(|index| (*index, Err(ErrorCode::UnstableOffsetCommit)));
     let mut result = topic_result(errors.collect());
     for partition in &mut result.partitions {
-        partition.committed_offset = mutated!("unserved-fetch-has-no-offset", UNSERVED_OFFSET, Offset::UNKNOWN.0);
+        partition.committed_offset = UNSERVED_OFFSET;
     }
     result.with_name(topic.name).with_topic_id(topic.topic_id)
 }

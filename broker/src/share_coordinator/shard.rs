@@ -10,7 +10,7 @@ use protocol::{
     record_batch::BatchHeader,
     topic_name::SHARE_STATE_TOPIC,
 };
-use runtime::observe;
+use runtime::{mutant, observe};
 use shares::{record::ShareStateRecord, shard::ShareShard};
 use std::{convert::Infallible, ops::Range};
 
@@ -37,6 +37,7 @@ impl CoordinatorShard for HostedShares {
     type Config = ShareShardConfig;
     type Loader = ShareShard;
     type Record = ShareStateRecord;
+    type Prepared = Infallible;
     type Response = Infallible;
 
     fn loader(context: &ShardContext<Self>) -> ShareShard {
@@ -81,7 +82,7 @@ impl CoordinatorShard for HostedShares {
         context.config.written.add(records.len() as u64);
     }
 
-    fn apply(&mut self, start: Offset, record: &ShareStateRecord) {
+    fn apply(&mut self, start: Offset, record: &ShareStateRecord, _prepared: &mut Vec<Infallible>) {
         self.shares.apply(start, record);
     }
 
@@ -89,19 +90,13 @@ impl CoordinatorShard for HostedShares {
         Some(self.snapshot_at.min(self.prune_at))
     }
 
+    #[mutant("cold-share-state-blocks-pruning", self.shares.snapshot_cold(clock.wall) => Vec::new())]
     fn expire(&mut self, context: &ShardContext<Self>, clock: CoordinatorTime) -> ShardEffects<Self> {
         if clock.now < self.snapshot_at {
             return Effects::default();
         }
         self.snapshot_at = clock.now.plus(context.config.cold_interval_ms);
-        Effects {
-            records: runtime::mutated!(
-                "cold-share-state-blocks-pruning",
-                self.shares.snapshot_cold(clock.wall),
-                Vec::new()
-            ),
-            responses: Vec::new(),
-        }
+        Effects { records: self.shares.snapshot_cold(clock.wall), ..Effects::default() }
     }
 
     fn prune(&mut self, context: &ShardContext<Self>, clock: CoordinatorTime) -> Option<Offset> {

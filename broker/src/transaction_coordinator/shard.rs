@@ -16,7 +16,7 @@ use protocol::{
     record_batch::BatchHeader,
     transaction::TRANSACTION_STATE_TOPIC,
 };
-use runtime::observe;
+use runtime::{mutant, observe};
 use std::{
     convert::Infallible,
     ops::Range,
@@ -60,14 +60,16 @@ impl CoordinatorShard for HostedTransactions {
     type Config = TransactionShardConfig;
     type Loader = StoredTransactions;
     type Record = TransactionRecord;
+    type Prepared = Infallible;
     type Response = Infallible;
 
     fn loader(_context: &ShardContext<Self>) -> StoredTransactions {
         StoredTransactions::new()
     }
 
+    #[mutant("transactions-dropped-on-load", value => None, 1 of 2)]
     fn load(stored: &mut Self::Loader, _: &BatchHeader, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
-        let value = runtime::mutated!("transactions-dropped-on-load", value, None);
+        let value = value;
         TransactionRecord::decode(key, value).map(|record| record.replay(stored))
     }
 
@@ -113,7 +115,7 @@ impl CoordinatorShard for HostedTransactions {
         Some(TransactionRecord { id: record.id.clone(), metadata: self.transactions.get(&record.id).cloned() })
     }
 
-    fn apply(&mut self, _start: Offset, record: &TransactionRecord) {
+    fn apply(&mut self, _start: Offset, record: &TransactionRecord, _prepared: &mut Vec<Infallible>) {
         self.transactions.apply(record, monotonic_now());
         let id = &record.id;
         match record.metadata.as_ref().filter(|metadata| metadata.state.prepared().is_some()) {
@@ -141,6 +143,6 @@ impl CoordinatorShard for HostedTransactions {
                 tracing::info!(transactional_id, timeout_ms, "transaction coordinator aborts a transaction: timed out");
             }
         }
-        Effects { records, responses: Vec::new() }
+        Effects { records, ..Effects::default() }
     }
 }

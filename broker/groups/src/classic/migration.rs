@@ -120,7 +120,7 @@ impl ClassicGroup {
     /// response names no leader, so the member only sends SyncGroup and computes no assignment.
     pub(crate) fn join_after_downgrade(&self, member: &MemberId, ticket: Ticket) -> Effects<DelayedResponse> {
         let response = JoinResponse { leader: MemberId::default(), members: Vec::new(), ..self.join_response(member) };
-        Effects { records: vec![self.record()], responses: vec![(ticket, DelayedResponse::Join(response))] }
+        Effects { records: vec![self.record()], ..Effects::response(ticket, DelayedResponse::Join(response)) }
     }
 }
 

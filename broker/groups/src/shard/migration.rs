@@ -4,7 +4,8 @@
 //! A migration is one batch of records: the tombstones of the old group, followed by the records of the new one.
 
 use super::{
-    CoordinatorTime, DelayedResponse, Group, GroupShard, JoinRequest, LeaveResult, MemberIdentity, SyncRequest,
+    CoordinatorTime, DelayedResponse, Group, GroupShard, JoinRequest, LeaveResult, MemberIdentity, PreparedChange,
+    SyncRequest,
 };
 use crate::{
     classic::{ClassicConversion, ClassicGroup, JoinResponse, SyncResponse, distinct, member_record_bytes},
@@ -61,7 +62,7 @@ impl GroupShard {
 
     /// Handles a JoinGroup for a non-empty consumer group.
     pub(super) fn join_consumer_group(
-        &mut self,
+        &self,
         id: &GroupId,
         mut request: JoinRequest,
         ticket: Ticket,
@@ -84,8 +85,12 @@ impl GroupShard {
         if let Some(effects) = self.downgrade_by_joining(id, &request, &joined, ticket, topics, clock) {
             return effects;
         }
-        self.pending_refresh = joined.session.map(|session| (id.clone(), session));
-        Effects { records: joined.records, responses: vec![(ticket, DelayedResponse::Join(joined.response))] }
+        let mut effects = Effects::response(ticket, DelayedResponse::Join(joined.response));
+        effects.records = joined.records;
+        if let Some(session) = joined.session {
+            effects.prepared.push(PreparedChange::ConsumerSession { group: id.clone(), session, is_upgrade: false });
+        }
+        effects
     }
 
     /// Handles a SyncGroup for a consumer group.
@@ -108,7 +113,7 @@ impl GroupShard {
 
     /// Handles a LeaveGroup for a consumer group.
     pub(super) fn leave_consumer_group(
-        &mut self,
+        &self,
         id: &GroupId,
         leaving: Vec<MemberIdentity>,
         topics: &dyn Topics,
@@ -127,14 +132,14 @@ impl GroupShard {
     /// downgrades the group without the removed members instead, where that is possible
     /// (`GroupMetadataManager.consumerGroupFenceMembers`).
     pub(super) fn fence(
-        &mut self,
+        &self,
         id: &GroupId,
         departing: &SortedSet<MemberId>,
         removed: Vec<Record>,
         topics: &dyn Topics,
         clock: CoordinatorTime,
     ) -> Effects<DelayedResponse> {
-        let removed = Effects { records: removed, responses: Vec::new() };
+        let removed = Effects { records: removed, ..Effects::default() };
         let Some(existing) = self.groups.get(id).and_then(Group::consumer) else { return removed };
         let remaining = existing.state().members().len().saturating_sub(departing.len());
         if departing.is_empty() || !existing.is_classic_without(departing) || !self.may_downgrade(remaining) {
@@ -143,7 +148,7 @@ impl GroupShard {
         let Some(members) = existing.converted_members(departing, topics) else { return removed };
         let Some((mut successor, mut effects)) = self.successor(id, members, clock) else { return removed };
         effects.extend(successor.rebalance_after_downgrade(None, clock.now, clock.wall));
-        self.stage_successor(id, successor);
+        effects.prepared.push(prepare_downgrade(id, successor));
         effects
     }
 
@@ -159,7 +164,7 @@ impl GroupShard {
     /// other members are still reconciling; then the group rebalances. Kafka does not check the other members, so two
     /// members may consume the same partition.
     fn downgrade_by_joining(
-        &mut self,
+        &self,
         id: &GroupId,
         request: &JoinRequest,
         joined: &ClassicJoinResult,
@@ -203,7 +208,7 @@ impl GroupShard {
         } else {
             successor.rebalance_after_downgrade(Some((joining, ticket)), clock.now, clock.wall)
         });
-        self.stage_successor(id, successor);
+        effects.prepared.push(prepare_downgrade(id, successor));
         Some(effects)
     }
 
@@ -232,12 +237,12 @@ impl GroupShard {
         }
         let conversion = ClassicConversion { group: id.clone(), generation: existing.generation(), members };
         let successor = ClassicGroup::from_consumer_group(conversion, self.config.classic, clock.now, clock.wall);
-        Some((successor, Effects { records: existing.delete(), responses: Vec::new() }))
+        Some((successor, Effects { records: existing.delete(), ..Effects::default() }))
     }
+}
 
-    /// Keeps the successor until its record is applied, when it replaces the consumer group.
-    fn stage_successor(&mut self, id: &GroupId, successor: ClassicGroup) {
-        instrumentation::reachable!("consumer group is downgraded online to a classic group");
-        self.successors.insert(id.clone(), successor);
-    }
+/// Returns the change by which the successor replaces the consumer group when its record is applied.
+fn prepare_downgrade(id: &GroupId, successor: ClassicGroup) -> PreparedChange {
+    instrumentation::reachable!("consumer group is downgraded online to a classic group");
+    PreparedChange::successor(id, successor)
 }

@@ -1,17 +1,18 @@
 //! Pure. The shard's handling of consumer protocol requests (KIP-848), in which one heartbeat API covers joining,
 //! staying and leaving.
 
-use super::{CoordinatorTime, DelayedResponse, Group, GroupShard};
+use super::{CoordinatorTime, DelayedResponse, Group, GroupShard, PreparedChange};
 use crate::{
     classic::ClassicGroupState,
     consumer::{
         self, ConsumerGroup, ConsumerGroupConfig, ConsumerGroupDescription, GroupTimeouts, HeartbeatContext,
-        HeartbeatError, HeartbeatRequest, Topics,
+        HeartbeatError, HeartbeatRequest, SessionRefresh, Topics,
     },
     effects::Effects,
     ids::{GroupId, MemberEpoch},
 };
 use collections::SortedSet;
+use protocol::ids::MonotonicMillis;
 use uuid::Uuid;
 
 impl GroupShard {
@@ -72,9 +73,11 @@ impl GroupShard {
         if let Some(classic) = self.groups.get_mut(group).and_then(Group::classic_mut) {
             effects = classic.delete_for_upgrade(clock.now);
         }
-        self.upgraded = upgrade.is_some();
+        let is_upgrade = upgrade.is_some();
         effects.records.extend(upgrade.into_iter().flat_map(|upgrade| upgrade.records));
-        self.pending_refresh = result.session.map(|session| (group.clone(), session));
+        if let Some(session) = result.session {
+            effects.prepared.push(PreparedChange::ConsumerSession { group: group.clone(), session, is_upgrade });
+        }
         if request.member_epoch == MemberEpoch::LEAVE {
             let departing = SortedSet::from([request.member.clone()]);
             effects.extend(self.fence(group, &departing, result.records, topics, clock));
@@ -84,21 +87,22 @@ impl GroupShard {
         (Ok(result.response), effects)
     }
 
-    /// Call after the records of a request are applied. Restarts the timers of the requesting member or, after an
-    /// upgrade, of all members.
-    pub fn on_applied(&mut self, clock: CoordinatorTime) {
-        self.refresh_share_session(clock.now);
-        self.refresh_streams_group(clock.now);
-        let Some((group, session)) = self.pending_refresh.take() else { return };
-        let is_upgraded = std::mem::take(&mut self.upgraded);
-        if let Some(Group::Consumer(existing)) = self.groups.get_mut(&group) {
-            let config = self.overrides.get(&group).unwrap_or(&self.config.consumer);
-            if is_upgraded {
-                existing.on_loaded(clock.now, config);
+    /// Restarts the timers of the member whose request has just been applied or, after an upgrade, of all members.
+    pub(super) fn refresh_consumer_session(
+        &mut self,
+        group: &GroupId,
+        session: &SessionRefresh,
+        is_upgrade: bool,
+        now: MonotonicMillis,
+    ) {
+        if let Some(Group::Consumer(existing)) = self.groups.get_mut(group) {
+            let config = self.overrides.get(group).unwrap_or(&self.config.consumer);
+            if is_upgrade {
+                existing.on_loaded(now, config);
             }
-            existing.refresh_session(&session, clock.now, config);
+            existing.refresh_session(session, now, config);
         }
-        self.schedule(&group);
+        self.schedule(group);
     }
 
     /// Describes a consumer group for ConsumerGroupDescribe; `None` if no consumer group has this id.

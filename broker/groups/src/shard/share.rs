@@ -3,7 +3,7 @@
 //! A share group has no committed offsets and never migrates, so it has only its id space in common with the other
 //! groups: until a group is deleted, even an empty one keeps its id from the other kind.
 
-use super::{CoordinatorTime, DelayedResponse, Group, GroupShard};
+use super::{CoordinatorTime, DelayedResponse, Group, GroupShard, PreparedChange};
 use crate::{
     consumer::{HeartbeatRequest, HeartbeatResponse, Topics},
     effects::Effects,
@@ -19,7 +19,7 @@ use protocol::{
     ids::{MonotonicMillis, Offset, TopicId, TopicPartition},
     share::StateEpoch,
 };
-use std::borrow::Cow;
+use std::{borrow::Cow, time::Duration};
 
 /// The result of a request to a share group, and its records.
 pub type ShareResult<T> = (Result<T, ShareGroupError>, Effects<DelayedResponse>);
@@ -27,7 +27,7 @@ pub type ShareResult<T> = (Result<T, ShareGroupError>, Effects<DelayedResponse>)
 impl GroupShard {
     /// Handles a ShareGroupHeartbeat that has passed [`crate::share::validate_heartbeat`].
     pub fn share_heartbeat(
-        &mut self,
+        &self,
         id: &GroupId,
         request: &HeartbeatRequest,
         config: &ShareMembershipConfig,
@@ -36,10 +36,14 @@ impl GroupShard {
     ) -> ShareResult<HeartbeatResponse> {
         let is_refreshed = self.find_share_group(id).is_some_and(|group| group.is_refreshed);
         let joins = request.member_epoch == MemberEpoch::JOIN;
-        let (result, effects) = self
+        let (result, mut effects) = self
             .change_share_group(id, joins, |draft| draft.heartbeat(request, is_refreshed, config, topics, clock.wall));
         if result.is_ok() && request.member_epoch != MemberEpoch::LEAVE {
-            self.pending_share_refresh = Some((id.clone(), request.member.clone(), config.session_timeout));
+            effects.prepared.push(PreparedChange::ShareSession {
+                group: id.clone(),
+                member: request.member.clone(),
+                session_timeout: config.session_timeout,
+            });
         }
         (result, effects)
     }
@@ -106,7 +110,7 @@ impl GroupShard {
     ) -> Effects<DelayedResponse> {
         let mut draft = self.share_draft(id);
         draft.complete(epoch, outcomes);
-        Effects { records: draft.records, responses: Vec::new() }
+        Effects { records: draft.records, ..Effects::default() }
     }
 
     fn find_share_group(&self, id: &str) -> Option<&ShareGroup> {
@@ -141,22 +145,27 @@ impl GroupShard {
             found => found.and_then(|_| change(&mut draft)),
         };
         assert!(result.is_ok() || draft.records.is_empty(), "a rejected request has changed share group {id}");
-        (result, Effects { records: draft.records, responses: Vec::new() })
+        (result, Effects { records: draft.records, ..Effects::default() })
     }
 
-    /// Restarts the session of the member whose heartbeat has just been applied, if any.
-    pub(super) fn refresh_share_session(&mut self, now: MonotonicMillis) {
-        if let Some((id, member, session_timeout)) = self.pending_share_refresh.take()
-            && let Some(Group::Share(group)) = self.groups.get_mut(&id)
-        {
-            (group.session_timeout, group.is_refreshed) = (session_timeout, true);
+    /// Restarts the session of the member whose heartbeat has just been applied.
+    pub(super) fn refresh_share_session(
+        &mut self,
+        id: &GroupId,
+        member: &MemberId,
+        session_timeout: Duration,
+        now: MonotonicMillis,
+    ) {
+        if let Some(Group::Share(group)) = self.groups.get_mut(id) {
+            group.session_timeout = session_timeout;
+            group.is_refreshed = true;
             group.timers.start(
-                &member,
+                member,
                 now,
                 instrumentation::mutated!("share-member-outlives-session", session_timeout, session_timeout * 100),
                 None,
             );
-            self.schedule(&id);
+            self.schedule(id);
         }
     }
 

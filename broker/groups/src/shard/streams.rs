@@ -3,7 +3,7 @@
 //! An application changes its protocol while it is stopped: its first member replaces the empty classic group with a
 //! streams group, or the other way round, and the offsets stay. Any other group keeps its id.
 
-use super::{CoordinatorTime, DelayedResponse, Group, GroupShard};
+use super::{CoordinatorTime, DelayedResponse, Group, GroupShard, PreparedChange};
 use crate::{
     classic::ClassicGroupState,
     consumer::Topics,
@@ -11,7 +11,7 @@ use crate::{
     ids::GroupId,
     streams::{
         StreamsDraft, StreamsGroup, StreamsGroupError, StreamsHeartbeat, StreamsHeartbeatContext,
-        StreamsHeartbeatResult, StreamsMembershipConfig,
+        StreamsHeartbeatResult, StreamsMembershipConfig, StreamsRefresh,
     },
 };
 use protocol::{ids::MonotonicMillis, messages::streams_group_describe_response::DescribedGroup};
@@ -48,7 +48,7 @@ impl GroupShard {
             effects = classic.delete_for_upgrade(clock.now);
         }
         effects.records.extend(records);
-        self.pending_streams_refresh = Some((id.clone(), refresh));
+        effects.prepared.push(PreparedChange::StreamsHeartbeat { group: id.clone(), refresh });
         (Ok(result), effects)
     }
 
@@ -73,13 +73,11 @@ impl GroupShard {
         group.classic().is_some_and(|classic| classic.state() == ClassicGroupState::Empty)
     }
 
-    /// Completes the heartbeat whose records have just been applied, if any.
-    pub(super) fn refresh_streams_group(&mut self, now: MonotonicMillis) {
-        if let Some((id, refresh)) = self.pending_streams_refresh.take()
-            && let Some(Group::Streams(group)) = self.groups.get_mut(&id)
-        {
+    /// Completes the heartbeat whose records have just been applied.
+    pub(super) fn refresh_streams_group(&mut self, id: &GroupId, refresh: StreamsRefresh, now: MonotonicMillis) {
+        if let Some(Group::Streams(group)) = self.groups.get_mut(id) {
             group.refresh(refresh, now);
-            self.schedule(&id);
+            self.schedule(id);
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::{
     ids::MemberEpoch,
 };
 use protocol::ids::{MetadataOffset, Offset, PartitionIndex, TopicId};
+use std::time::Duration;
 
 fn clock(now: u64) -> CoordinatorTime {
     let wall = WallMillis(1_000_000 + now as i64);
@@ -49,12 +50,21 @@ fn non_member() -> Committer {
     }
 }
 
+/// Applies an operation as the coordinator does after the append, and returns its records.
+fn apply_effects(shard: &mut GroupShard, effects: Effects<DelayedResponse>, now: u64) -> Vec<Record> {
+    let Effects { records, mut prepared, .. } = effects;
+    for record in &records {
+        shard.apply(record, &mut prepared);
+    }
+    shard.on_applied(prepared, clock(now));
+    records
+}
+
 /// Commits an offset as a consumer with manual partition assignment, and applies the records.
 fn committed(shard: &mut GroupShard, group: &str, now: u64) -> Vec<Record> {
     let (result, effects) = shard.commit(&group.into(), &non_member(), vec![commit(0, 7)], None, &Orders, clock(now));
     assert_eq!(result, Ok(vec![ErrorCode::None]));
-    effects.records.iter().for_each(|record| shard.apply(record));
-    effects.records
+    apply_effects(shard, effects, now)
 }
 
 fn join(member: &str) -> JoinRequest {
@@ -80,8 +90,7 @@ fn simple_group_exists_until_its_offsets_expire() {
     assert_eq!(shard.describe("g").map(|described| described.state), Some(ClassicGroupState::Empty));
     let tombstones = |shard: &mut GroupShard, now| {
         let effects = shard.expire(clock(now), &Orders);
-        effects.records.iter().for_each(|record| shard.apply(record));
-        effects.records.len()
+        apply_effects(shard, effects, now).len()
     };
     assert_eq!(tombstones(&mut shard, 60_000), 0);
     // One tombstone for the offset, and one for the group that has no offsets left.
@@ -95,7 +104,8 @@ fn commit_with_generation_is_rejected_when_group_does_not_exist() {
     let committer = Committer { member: "m".into(), generation_or_member_epoch: 3, ..non_member() };
     let (result, effects) = shard.commit(&"g".into(), &committer, vec![commit(0, 7)], None, &Orders, clock(0));
     assert_eq!(result, Err(ErrorCode::IllegalGeneration));
-    assert_eq!((effects, shard.list()), (Effects::default(), vec![]));
+    assert!(effects.records.is_empty() && effects.prepared.is_empty() && effects.responses.is_empty(), "{effects:?}");
+    assert_eq!(shard.list(), []);
 }
 
 #[test]
@@ -126,7 +136,7 @@ fn delete_removes_simple_group_and_its_offsets() {
     committed(&mut shard, "g", 500);
     let (result, effects) = shard.delete("g");
     assert_eq!((result, effects.records.len()), (Ok(()), 2));
-    effects.records.iter().for_each(|record| shard.apply(record));
+    effects.records.iter().for_each(|record| shard.apply_record(record));
     assert_eq!(shard.delete("g").0, Err(ErrorCode::GroupIdNotFound));
 }
 
@@ -205,9 +215,8 @@ fn heartbeat(member: &str, epoch: i32) -> HeartbeatRequest {
 /// Handles a heartbeat as the coordinator does: applies the records, then starts the timers.
 fn send(shard: &mut GroupShard, request: &HeartbeatRequest, now: u64) -> (Result<i32, ErrorCode>, Vec<Record>) {
     let (result, effects) = shard.consumer_heartbeat(&"g".into(), request, &Orders, Uuid::nil(), clock(now));
-    effects.records.iter().for_each(|record| shard.apply(record));
-    shard.on_applied(clock(now));
-    (result.map(|response| response.member_epoch.0).map_err(|error| error.code()), effects.records)
+    let records = apply_effects(shard, effects, now);
+    (result.map(|response| response.member_epoch.0).map_err(|error| error.code()), records)
 }
 
 #[test]
@@ -224,18 +233,29 @@ fn consumer_group_is_listed_and_deleted_after_its_member_expires() {
     // The member sends no more heartbeats, and is removed when its session expires.
     assert_eq!(shard.next_deadline(), Some(MonotonicMillis(1_000)));
     let effects = shard.expire(clock(45_000), &Orders);
-    effects.records.iter().for_each(|record| shard.apply(record));
+    effects.records.iter().for_each(|record| shard.apply_record(record));
     assert_eq!(shard.list().first().map(|listed| listed.state), Some("Empty"));
     let (result, effects) = shard.delete("g");
     assert_eq!(result, Ok(()));
-    effects.records.iter().for_each(|record| shard.apply(record));
+    effects.records.iter().for_each(|record| shard.apply_record(record));
     assert!(shard.list().is_empty() && shard.due.is_empty());
 }
 
 #[test]
+fn heartbeat_does_not_restart_session_when_its_effects_are_dropped() {
+    let mut shard = shard();
+    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
+    let (result, dropped) = shard.consumer_heartbeat(&"g".into(), &heartbeat("m", 1), &Orders, Uuid::nil(), clock(900));
+    assert!(result.is_ok() && !dropped.prepared.is_empty(), "{dropped:?}");
+
+    // The next operation that succeeds does not complete the heartbeat.
+    committed(&mut shard, "other", 900);
+    assert_eq!(shard.due_by_group.get("g"), Some(&MonotonicMillis(45_000)));
+}
+
+#[test]
 fn member_expires_by_group_session_timeout_when_overridden() {
-    let timeouts =
-        GroupTimeouts { session_timeout: Some(std::time::Duration::from_secs(10)), heartbeat_interval: None };
+    let timeouts = GroupTimeouts { session_timeout: Some(Duration::from_secs(10)), heartbeat_interval: None };
     for restarts_sessions in [false, true] {
         let mut shard = shard();
         shard.configure_group("g".into(), timeouts);
@@ -275,10 +295,10 @@ fn empty_group_changes_protocol_and_keeps_offsets() {
     assert_eq!(shard.list()[0].group_type, GroupType::Consumer);
     assert_eq!(send(&mut shard, &HeartbeatRequest { topics: None, ..heartbeat("m", -1) }, 4).0, Ok(-1));
     let joined = shard.join(&"g".into(), join(""), Ticket(2), Uuid::from_u128(2), &Orders, clock(5));
-    joined.records.iter().for_each(|record| shard.apply(record));
     assert!(
         matches!(&joined.responses[..], [(_, DelayedResponse::Join(result))] if result.error == ErrorCode::MemberIdRequired)
     );
+    apply_effects(&mut shard, joined, 5);
     assert_eq!(shard.list()[0].group_type, GroupType::Classic);
     assert_eq!(shard.offsets_of("g").map(|topics| topics.len()), Some(1));
 }
@@ -330,7 +350,7 @@ fn offset_retention_starts_when_consumer_group_is_empty_and_survives_failover() 
     }
     second.loaded(clock(150_000));
     for (now, is_kept) in [(160_000, true), (161_000, false)] {
-        second.expire(clock(now), &Orders).records.iter().for_each(|record| second.apply(record));
+        second.expire(clock(now), &Orders).records.iter().for_each(|record| second.apply_record(record));
         assert_eq!(second.offsets_of("g").is_some(), is_kept, "at {now}");
     }
 }
@@ -380,7 +400,7 @@ fn rejected_join_drops_group_only_when_it_has_no_offsets_and_no_generation() {
     assert!(!is_kept(&mut shard));
     committed(&mut shard, "g", 0);
     assert!(is_kept(&mut shard));
-    shard.offsets.group_tombstones("g").iter().for_each(|record| shard.apply(record));
+    shard.offsets.group_tombstones("g").iter().for_each(|record| shard.apply_record(record));
     assert!(!is_kept(&mut shard));
     shard.load(empty_classic_record(3));
     shard.loaded(clock(0));
@@ -399,7 +419,7 @@ fn group_is_dropped_when_its_only_pending_member_leaves() {
 fn delete_cancels_deadline_of_pending_member() {
     let mut shard = shard();
     join_now(&mut shard, join(""));
-    shard.delete("g").1.records.iter().for_each(|record| shard.apply(record));
+    shard.delete("g").1.records.iter().for_each(|record| shard.apply_record(record));
     assert!(shard.list().is_empty() && shard.due.is_empty());
 }
 
@@ -410,8 +430,7 @@ fn heartbeat_interval_follows_group_override_while_below_session_timeout() {
     for (session, interval, expected) in
         [(Some(9), Some(8), 8), (Some(9), Some(9), 3), (Some(3), None, 1), (None, None, 5)]
     {
-        let [session_timeout, heartbeat_interval] =
-            [session, interval].map(|secs| secs.map(std::time::Duration::from_secs));
+        let [session_timeout, heartbeat_interval] = [session, interval].map(|secs| secs.map(Duration::from_secs));
         shard.configure_group("g".into(), GroupTimeouts { session_timeout, heartbeat_interval });
         let (response, _) = shard.consumer_heartbeat(&"g".into(), &heartbeat("m", 0), &Orders, Uuid::nil(), clock(0));
         assert_eq!(response.unwrap().heartbeat_interval.as_secs(), expected, "{session:?}, {interval:?}");

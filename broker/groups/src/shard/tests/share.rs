@@ -74,9 +74,8 @@ impl Fixture {
     }
 
     fn write<T>(&mut self, (result, effects): (T, Effects<DelayedResponse>)) -> T {
-        effects.records.iter().for_each(|record| self.shard.apply(record));
-        self.shard.on_applied(clock(self.now));
-        self.log.extend(effects.records.iter().map(Record::encode));
+        let records = apply_effects(&mut self.shard, effects, self.now);
+        self.log.extend(records.iter().map(Record::encode));
         assert_eq!(self.replay().replayed_state(), self.shard.replayed_state());
         result
     }
@@ -108,7 +107,7 @@ impl Fixture {
         self.topics = Partitions(partitions);
         self.shard.on_topics_changed(&["orders".into()].into());
         let records = self.shard.remove_deleted_topics(&SortedSet::new(), &self.topics);
-        self.write(((), Effects { records, responses: Vec::new() }));
+        self.write(((), Effects { records, ..Effects::default() }));
     }
 }
 
@@ -210,7 +209,8 @@ fn empty_group_keeps_its_id_from_other_group_types() {
     assert_eq!(result.unwrap_err().to_string(), "Group g is not a consumer group.");
     let rejected = JoinResponse::rejected(MemberId::default(), ErrorCode::InconsistentGroupProtocol);
     let joined = shard.join(&id, join(""), Ticket(1), Uuid::nil(), &Orders, clock(0));
-    assert_eq!(joined, Effects::response(Ticket(1), DelayedResponse::Join(rejected)));
+    assert_eq!(joined.responses, [(Ticket(1), DelayedResponse::Join(rejected))]);
+    assert!(joined.records.is_empty() && joined.prepared.is_empty(), "{joined:?}");
 
     committed(&mut shard, "simple", 0);
     let create = |id: &str| shard.alter_share_offsets(&id.into(), &[(FIRST, None)], &Orders).0;

@@ -143,9 +143,8 @@ impl Fixture {
         self.shard.loaded(clock(self.now));
     }
 
-    fn write(&mut self, records: &[Record]) {
-        records.iter().for_each(|record| self.shard.apply(record));
-        self.shard.on_applied(clock(self.now));
+    fn write(&mut self, effects: Effects<DelayedResponse>) {
+        let records = apply_effects(&mut self.shard, effects, self.now);
         self.log.extend(records.iter().map(Record::encode));
 
         let state = |shard: &GroupShard| match shard.groups.get("g") {
@@ -158,7 +157,7 @@ impl Fixture {
     fn wait(&mut self, millis: u64) {
         self.now += millis;
         let effects = self.shard.expire(clock(self.now), &self.topics);
-        self.write(&effects.records);
+        self.write(effects);
     }
 
     /// Returns the member's next heartbeat, which is a join unless it has had a response.
@@ -184,7 +183,7 @@ impl Fixture {
         let (result, effects) =
             self.shard.streams_heartbeat(&"g".into(), &parsed, &self.config, &self.topics, clock(self.now));
         assert!(result.is_ok() || effects.records.is_empty());
-        self.write(&effects.records);
+        self.write(effects);
         result
     }
 
@@ -222,7 +221,7 @@ impl Fixture {
             Committer { member: member.into(), generation_or_member_epoch: epoch, api_version: 9, ..non_member() };
         let commits = vec![commit(partition, 7)];
         let (result, effects) = self.shard.commit(&"g".into(), &committer, commits, None, &Orders, clock(self.now));
-        self.write(&effects.records);
+        self.write(effects);
         result.map_or_else(|error| error, |errors| errors[0])
     }
 
@@ -421,7 +420,7 @@ fn empty_group_changes_between_classic_and_streams_and_keeps_its_offsets() {
     let join_classic = |fixture: &mut Fixture| {
         let request = JoinRequest { member_id_required: false, ..join("") };
         let effects = fixture.shard.join(&"g".into(), request, Ticket(1), Uuid::nil(), &Orders, clock(0));
-        fixture.write(&effects.records);
+        fixture.write(effects);
     };
     assert_eq!(fixture.commit("", -1, 0), ErrorCode::None);
     fixture.beat("a1");

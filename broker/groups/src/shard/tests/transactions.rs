@@ -20,7 +20,7 @@ fn write(shard: &mut GroupShard, producer_id: Option<i64>, partition: i32, offse
     let record = effects.records.remove(0);
     match producer_id {
         Some(id) => shard.apply_transactional(ProducerId(id), &record),
-        None => shard.apply(&record),
+        None => shard.apply_record(&record),
     }
     record
 }
@@ -37,7 +37,7 @@ fn end(shard: &mut GroupShard, producer_id: i64, result: TransactionResult) -> u
 }
 
 fn applied(shard: &mut GroupShard, effects: Effects<DelayedResponse>) -> Vec<Record> {
-    effects.records.iter().for_each(|record| shard.apply(record));
+    effects.records.iter().for_each(|record| shard.apply_record(record));
     effects.records
 }
 
@@ -116,7 +116,7 @@ fn deleted_pending_offset_does_not_return_at_commit_marker() {
         }
         let records = delete(&mut shard);
         assert_eq!(records.iter().filter(|record| matches!(record, Record::Offset { .. })).count(), 2);
-        records.iter().for_each(|record| shard.apply(record));
+        records.iter().for_each(|record| shard.apply_record(record));
         assert_eq!((end(&mut shard, 1, Commit), end(&mut shard, 2, Commit), shard.offsets_of("g")), (0, 0, None));
     }
 }

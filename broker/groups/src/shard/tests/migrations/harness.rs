@@ -127,14 +127,14 @@ impl MigrationFixture {
     /// Like `apply`, for the request with this ticket. If the append fails, that request and those that require the
     /// records get `COORDINATOR_NOT_AVAILABLE`.
     fn apply_for(&mut self, requester: Option<Ticket>, effects: Effects<DelayedResponse>) {
-        let Effects { records, responses } = effects;
+        let Effects { records, mut prepared, responses } = effects;
         let fails = !records.is_empty() && self.failing_appends > 0;
         if fails {
             self.failing_appends -= 1;
             self.shard.on_append_failed(&records);
         } else {
-            records.iter().for_each(|record| self.shard.apply(record));
-            self.shard.on_applied(clock(self.now));
+            records.iter().for_each(|record| self.shard.apply(record, &mut prepared));
+            self.shard.on_applied(prepared, clock(self.now));
             if !records.is_empty() {
                 self.log.extend(records);
                 self.replayed = self.loaded();

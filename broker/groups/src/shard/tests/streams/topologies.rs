@@ -89,7 +89,7 @@ fn changed_topology_is_rejected_until_group_is_deleted() {
     assert_eq!(fixture.error(&fixture.request("a1")), ErrorCode::InvalidRequest);
 
     let (_, effects) = fixture.shard.delete("g");
-    fixture.write(&effects.records);
+    fixture.write(effects);
     assert_eq!(fixture.beat("a1"), "2: 0_0 0_1");
 }
 
