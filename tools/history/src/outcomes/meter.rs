@@ -41,9 +41,9 @@ pub struct MeasuredRecord {
     pub(super) promised_at: Option<u64>,
     pub(super) key: Option<RecordKey>,
     /// The offset at which a consumer last received it.
-    polled_offset: Option<Offset>,
+    pub(super) polled_offset: Option<Offset>,
     /// If a `read_committed` consumer has received it: whether that was before its producer called commit.
-    was_read_early: Option<bool>,
+    pub(super) was_read_early: Option<bool>,
     pub(super) is_in_committed_read: bool,
 }
 
