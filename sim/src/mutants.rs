@@ -1,8 +1,8 @@
 //! Pure. Mutation testing: the catalogue of bugs that can be injected, each at the place in the code where it would
 //! occur.
 //!
-//! The code declares each mutant with `runtime::mutated!`, and release builds contain none of them. `gregor sim
-//! selftest mutants` verifies that the random search catches every mutant. `auto` has the generated mutants.
+//! The code declares each mutant with `#[mutant]` above its function, and release builds contain none of them.
+//! `gregor sim selftest mutants` verifies that the random search catches every mutant. `auto` has the generated ones.
 
 pub mod auto;
 mod cleanup;
@@ -21,7 +21,7 @@ mod transactions;
 /// A bug that can be injected to test the simulator.
 #[derive(Clone, Copy, Debug)]
 pub struct Mutant {
-    /// The name that `mutated!`, pins and replay tokens use. It describes the bug, in kebab case.
+    /// The name that `#[mutant]`, pins and replay tokens use. It describes the bug, in kebab case.
     pub name: &'static str,
     /// The origin of the bug, such as a KIP, a Jira issue or a Kafka class.
     pub source: &'static str,

@@ -15,6 +15,7 @@ pub mod hooks;
 #[cfg(feature = "simulation")]
 pub mod sites;
 
+pub use ::macros::mutant;
 #[cfg(feature = "auto-mutants")]
 pub use ::macros::mutate;
 pub use digest::{Digest, fold, name_hash};

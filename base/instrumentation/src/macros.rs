@@ -109,6 +109,9 @@ macro_rules! buggify {
 
 /// Declares a mutant (injected bug): yields `correct`, or `mutant` if the run enables the mutant with this name.
 ///
+/// The attribute [`mutant`](crate::mutant) expands to this macro. Call it directly only where the attribute cannot
+/// reach, such as in the arguments of another macro.
+///
 /// `correct` is always evaluated, and `mutant` only if it is enabled. The run counts a divergence whenever the two
 /// differ. `correct` must be an expression that the code would have without the mutant.
 #[cfg(feature = "simulation")]

@@ -13,7 +13,7 @@ pub enum SiteKind {
     Mark,
     /// `buggify!`: a rare but legal code path.
     Buggify,
-    /// `mutated!`: an injected bug that a run can enable.
+    /// `#[mutant]` or `mutated!`: an injected bug that a run can enable.
     Mutant,
 }
 

@@ -4,7 +4,7 @@
 
 extern crate gregor_instrumentation as instrumentation;
 
-use instrumentation::{auto, hooks::with_mutant, mutate, mutated};
+use instrumentation::{auto, hooks::with_mutant, mutant, mutate, mutated};
 
 /// Returns the change, the code and the result of `run` for each mutant that changes that result.
 fn differences<T: PartialEq + Ord>(run: impl Fn() -> T) -> Vec<(&'static str, &'static str, T)> {
@@ -104,10 +104,11 @@ fn instrumentation_and_hand_written_mutants_are_not_mutated() {
     assert!(auto::all().iter().all(|mutant| !mutant.code.contains("exempt")));
 }
 
+#[mutant("test", candidate.max(3) => 0)]
 #[mutate(StateMachines)]
 fn vote(voted_for: &mut u8, candidate: Option<u8>) {
     match candidate {
-        Some(candidate) => *voted_for = mutated!("test", candidate.max(3), 0),
+        Some(candidate) => *voted_for = candidate.max(3),
         None => unreachable!(),
     }
 }
@@ -121,4 +122,21 @@ fn assignment_in_match_arm_and_correct_value_of_hand_written_mutant_are_mutated(
     });
     let results: Vec<_> = results.into_iter().map(|(change, _, result)| (change, result)).collect();
     assert_eq!(results, [("skipped", 0), ("unbounded", 2)]);
+}
+
+struct Quorum(u8);
+
+#[mutate(StateMachines)]
+impl Quorum {
+    #[mutant("minority-suffices", votes > self.0 => true)]
+    fn is_reached(&self, votes: u8) -> bool {
+        votes > self.0
+    }
+}
+
+#[test]
+fn method_has_both_hand_written_and_automatic_mutants() {
+    let code = "votes > self.0";
+    assert_eq!(differences(|| Quorum(1).is_reached(1)), [("inverted", code, true), ("off by one", code, true)]);
+    assert!(with_mutant("minority-suffices", || Quorum(1).is_reached(0)));
 }

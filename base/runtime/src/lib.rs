@@ -51,7 +51,7 @@ pub mod time;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 
-pub use instrumentation::{COSTLY_CHECKS, buggify, mark, mutated, reachable, sometimes};
+pub use instrumentation::{COSTLY_CHECKS, buggify, mark, mutant, mutated, reachable, sometimes};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

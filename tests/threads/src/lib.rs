@@ -3,8 +3,9 @@
 //! Each module with a `#[path]` is such a file. The rest of this crate supplies what those files import from their
 //! crates, under the same names.
 
-// The broker's file imports from these crates.
+// The included files import from these crates.
 extern crate self as collections;
+extern crate self as instrumentation;
 extern crate self as protocol;
 extern crate self as runtime;
 extern crate self as storage;
@@ -19,7 +20,7 @@ macro_rules! thread_local {
     )*};
 }
 
-/// As in production, there are no mutants.
+/// `#[mutant]` expands to this. As in production, there are no mutants.
 macro_rules! mutated {
     ($name:literal, $correct:expr, $mutant:expr) => {
         $correct
@@ -36,6 +37,7 @@ pub mod partition;
 pub mod sync;
 pub mod task;
 
+use macros::mutant;
 use mutated;
 use std::{
     collections::{BTreeMap as SortedMap, BTreeSet as SortedSet},

@@ -21,6 +21,7 @@ const IMPURE: &[&str] = &[
 
 /// A pure file may use these parts of `runtime`, which only the simulator notices.
 const INSTRUMENTATION: &[&str] = &[
+    "runtime::mutant",
     "runtime::mutated",
     "runtime::sometimes",
     "runtime::reachable",
