@@ -13,7 +13,7 @@ use protocol::{
     internal::quorum_id,
     messages::{DescribeClusterRequest, DescribeClusterResponse},
 };
-use runtime::{sync::watch, time};
+use runtime::{mutant, sync::watch, time};
 use socket_server::address::{host_and_port, is_loopback};
 use std::sync::{
     OnceLock,
@@ -70,6 +70,7 @@ impl ControllerAddresses {
 
     /// Returns whether the broker may use the controller at `address`, given its response to [`describe_controllers`].
     /// A configured controller of another cluster is left to reject the broker, which then says so.
+    #[mutant("broker-follows-other-quorum", own == theirs => true)]
     pub fn admits(&self, address: &str, response: &DescribeClusterResponse) -> bool {
         if response.cluster_id.as_str() != self.cluster_id {
             return self.configured.iter().any(|it| it == address);
@@ -90,7 +91,7 @@ impl ControllerAddresses {
                  file {METADATA_CHECKPOINT} in each log directory"
             );
         }
-        runtime::mutated!("broker-follows-other-quorum", own == theirs, true)
+        own == theirs
     }
 
     /// Returns the controllers whose ids are known.

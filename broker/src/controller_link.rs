@@ -27,6 +27,7 @@ use protocol::messages::{
     AllocateProducerIdsResponse, AlterPartitionResponse, AssignReplicasToDirsResponse, BrokerHeartbeatRequest,
     BrokerHeartbeatResponse, BrokerRegistrationResponse, EnvelopeResponse, Request,
 };
+use runtime::mutant;
 use runtime::sync::{AsyncMutex, Lock, LockRank, OwnedAsyncMutexGuard, watch};
 use runtime::task;
 use runtime::time::{self, Instant};
@@ -146,8 +147,9 @@ struct ActiveConnection {
 
 impl ActiveConnection {
     /// Returns whether `leader` is another controller, or the same one in a later term.
+    #[mutant("retries-dead-controller", self.id != leader.id || self.term < leader.term => false)]
     fn is_replaced_by(&self, leader: QuorumLeader) -> bool {
-        runtime::mutated!("retries-dead-controller", self.id != leader.id || self.term < leader.term, false)
+        self.id != leader.id || self.term < leader.term
     }
 }
 

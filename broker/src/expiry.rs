@@ -6,6 +6,7 @@
 //! jump. Kafka trusts the wall clock immediately.
 
 use protocol::ids::{MonotonicMillis, WallMillis};
+use runtime::mutant;
 
 /// The wall clock has jumped if it gains more than this on the monotonic clock between two readings.
 const JUMP_MS: i64 = 1_000;
@@ -24,12 +25,13 @@ pub struct ExpiryClock {
 impl ExpiryClock {
     /// Returns the time to use for expiration. Call it at least every few seconds: drift that accumulates between two
     /// calls is indistinguishable from a jump of the same size.
+    #[mutant("clock-jump-deletes-segments", is_near(accepted) => true)]
     pub fn now(&mut self, wall: WallMillis, monotonic: MonotonicMillis) -> WallMillis {
         let since_start = i64::try_from(monotonic.0).unwrap_or(i64::MAX);
         let offset_ms = wall.0.saturating_sub(since_start);
         let accepted = *self.offset_ms.get_or_insert(offset_ms);
         let is_near = |other: i64| offset_ms.saturating_sub(other) <= JUMP_MS;
-        let is_accepted = runtime::mutated!("clock-jump-deletes-segments", is_near(accepted), true)
+        let is_accepted = is_near(accepted)
             || self.jumped.is_some_and(|(to, at)| is_near(to) && monotonic.since(at) >= ACCEPT_AFTER_MS);
         if is_accepted {
             self.offset_ms = Some(offset_ms);

@@ -16,6 +16,7 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, MonotonicMillis, Offset, PartitionIndex, TopicId},
 };
+use runtime::mutant;
 use socket_server::authorizer::Principal;
 use std::{cmp::Reverse, sync::Arc};
 
@@ -248,6 +249,10 @@ impl Session {
     ///
     /// It is always included if the follower's high watermark or log start offset lags: the follower may have
     /// discarded an earlier response, or cancelled its fetch.
+    #[mutant(
+        "session-omits-log-start",
+        cached.last_sent != current => cached.last_sent.is_none_or(|[earlier, ..]| earlier != high_watermark)
+    )]
     fn update_response(&mut self, tp: &SessionPartition, result: Result<LastSent, ErrorCode>) -> bool {
         let is_follower = self.is_privileged();
         let Some(cached) = self.positions.get(tp).and_then(|position| self.partitions.get_mut(position)) else {
@@ -260,11 +265,7 @@ impl Session {
         let current = Some(sent.offsets());
         let is_behind = cached.params.high_watermark < high_watermark.0
             || is_follower && cached.params.log_start_offset < log_start_offset.0;
-        let changed = runtime::mutated!(
-            "session-omits-log-start",
-            cached.last_sent != current,
-            cached.last_sent.is_none_or(|[earlier, ..]| earlier != high_watermark)
-        );
+        let changed = cached.last_sent != current;
         cached.last_sent = current;
         if has_more {
             self.move_to_end(tp);
@@ -317,6 +318,7 @@ impl FetchSessionCache {
     /// # Errors
     /// `FETCH_SESSION_ID_NOT_FOUND`, also for the session of another owner; `INVALID_FETCH_SESSION_EPOCH`; or
     /// `FETCH_SESSION_TOPIC_ID_ERROR` if a session switches between topic names and topic ids.
+    #[mutant("session-forgets-positions", &requested[..] => &requested[..0])]
     pub fn new_context(
         &mut self,
         SessionRequest { sender, session_id, epoch, by_id, is_cacheable }: SessionRequest<'_>,
@@ -338,7 +340,7 @@ impl FetchSessionCache {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
         let mut session = self.remove(session_id);
-        for (tp, params) in runtime::mutated!("session-forgets-positions", &requested[..], &requested[..0]) {
+        for (tp, params) in &requested[..] {
             session.put(tp.clone(), *params, None);
         }
         for tp in forgotten.iter() {
@@ -366,6 +368,7 @@ impl FetchSessionCache {
 
     /// Creates a session from a full fetch and its response, with the first unused id from `ids`. Returns the session
     /// id, or 0 if the cache has no room (`FetchSessionCache.maybeCreateSession`).
+    #[mutant("abandoned-fetch-sessions-stay", session.is_privileged() => false)]
     pub fn open(
         &mut self,
         owner: SessionOwner,
@@ -393,7 +396,7 @@ impl FetchSessionCache {
         }
         let size = session.positions.len();
         self.remove_expired(now);
-        if runtime::mutated!("abandoned-fetch-sessions-stay", session.is_privileged(), false) {
+        if session.is_privileged() {
             self.remove_abandoned(&session.owner);
         }
         if size == 0 || !self.make_room_for_bytes(&session, now) || !self.make_room_for_session(&session, now) {

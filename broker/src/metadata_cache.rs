@@ -31,7 +31,7 @@ use protocol::{
     internal::{MetadataFetchRequest, MetadataFetchResponse},
 };
 use runtime::{
-    buggify, observe, rand,
+    buggify, mutant, observe, rand,
     sync::{Shutdown, watch},
     time::{self, Instant},
 };
@@ -296,6 +296,7 @@ fn from_snapshot(
 }
 
 /// Applies `records`, which start at offset `first`, to `before`. Returns `None` if none of them is new.
+#[mutant("lost-metadata-record", known => known + usize::from(records.len() > known + 1))]
 fn from_records(
     before: &Image,
     first: MetadataOffset,
@@ -311,11 +312,7 @@ fn from_records(
     }
     let known = usize::try_from(expected.0 - first.0).expect("the first record is at or before the image's offset");
     let mut delta = Delta::new(before);
-    for bytes in records.iter().skip(runtime::mutated!(
-        "lost-metadata-record",
-        known,
-        known + usize::from(records.len() > known + 1)
-    )) {
+    for bytes in records.iter().skip(known) {
         let record = Arc::new(Record::decode(bytes)?);
         UnsupportedMetadataVersion::check(record.metadata_version(), supported)?;
         let offset = delta.image().offset();

@@ -28,7 +28,7 @@ use protocol::{
     transaction::{ProducerIdAndEpoch, TRANSACTION_STATE_TOPIC},
 };
 use runtime::{
-    reachable,
+    mutant, reachable,
     time::{self, Instant},
 };
 use shard::{HostedTransactions, TransactionShardConfig};
@@ -187,6 +187,7 @@ impl TransactionCoordinator {
     ///
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS` while any shard loads.
+    #[mutant("listing-needs-writable-shards", read => shard.execute_write(|_, _| ((), Effects::default())).map(drop))]
     pub fn list(&self, filter: impl Fn(&TransactionMetadata) -> bool) -> Result<StoredTransactions, ErrorCode> {
         let mut listed = StoredTransactions::new();
         for shard in self.shards.all() {
@@ -198,11 +199,7 @@ impl TransactionCoordinator {
                     TransactionRecord { id: record.id.clone(), metadata }.replay(&mut listed);
                 }
             });
-            match runtime::mutated!(
-                "listing-needs-writable-shards",
-                read,
-                shard.execute_write(|_, _| ((), Effects::default())).map(drop)
-            ) {
+            match read {
                 Ok(()) | Err(ErrorCode::NotCoordinator) => {}
                 Err(error) => return Err(error),
             }

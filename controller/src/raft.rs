@@ -51,6 +51,7 @@ use protocol::{
 };
 use runtime::{
     disk::Disk,
+    mutant,
     sync::{AsyncMutex, Lock, LockRank},
     time,
 };
@@ -180,6 +181,7 @@ impl Raft {
     ///
     /// # Errors
     /// [`RaftStartError`].
+    #[mutant("leader-never-resigns", options.contact_timeout() => Duration::from_secs(3_600))]
     pub async fn start(disk: &Disk, quorum: QuorumConfig, options: QuorumOptions) -> Result<Self, RaftStartError> {
         let owner = LogOwner { cluster_id: quorum.cluster_id.clone(), node_id: quorum.node_id };
         let log = LogStore::open(disk, DIRECTORY, &owner, options.segment_bytes).await?;
@@ -204,7 +206,7 @@ impl Raft {
         let raft = openraft::Raft::new(quorum.node_id, Arc::new(config), peers.clone(), log.clone(), machine.clone())
             .await
             .map_err(|error| RaftStartError::Raft(error.to_string()))?;
-        let timeout = runtime::mutated!("leader-never-resigns", options.contact_timeout(), Duration::from_secs(3_600));
+        let timeout = options.contact_timeout();
         let leadership = LeadershipWatch::new(raft.server_metrics(), raft.metrics(), timeout);
         voter.server.get_or_init(|| raft.server_metrics());
         voter.leadership.get_or_init(|| leadership.clone());

@@ -7,6 +7,7 @@
 use crate::image::{BrokerImage, Image, PartitionImage, SecurityImage, TopicImage, changed_keys};
 use crate::record::{ConfigResource, Record};
 use collections::{SortedMap, SortedSet};
+use instrumentation::mutant;
 use protocol::ids::{
     BrokerEpoch, BrokerId, DirectoryId, MetadataOffset, PartitionIndex, ProducerId, TopicId, TopicPartition,
 };
@@ -286,6 +287,11 @@ fn bump_partition_epoch<'a>(
 
 /// Applies a partition change. Every change increments the partition epoch; one that sets the leader also increments
 /// the leader epoch (`PartitionRegistration.merge`).
+#[mutant(
+    "reassignment-counts-as-unclean",
+    state.unclean_leader(record).is_some()
+        => leader.flatten().is_some_and(|leader| !state.isr.contains(&leader) && !state.elr.contains(&leader))
+)]
 fn change_partition(image: &mut Image, record: &Record) {
     let Record::PartitionChange {
         topic_id,
@@ -303,11 +309,7 @@ fn change_partition(image: &mut Image, record: &Record) {
         unreachable!("expected a PartitionChange record")
     };
     let state = bump_partition_epoch(image, *topic_id, *partition, record);
-    let is_unclean = instrumentation::mutated!(
-        "reassignment-counts-as-unclean",
-        state.unclean_leader(record).is_some(),
-        leader.flatten().is_some_and(|leader| !state.isr.contains(&leader) && !state.elr.contains(&leader))
-    );
+    let is_unclean = state.unclean_leader(record).is_some();
     if let Some(isr) = isr {
         state.isr.clone_from(isr);
     }

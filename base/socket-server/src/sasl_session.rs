@@ -17,7 +17,10 @@ use protocol::{
     },
     security::{ScramCredential, ScramMechanism},
 };
-use runtime::time::{self, Instant};
+use runtime::{
+    mutant,
+    time::{self, Instant},
+};
 use security::{
     ListenerSecurity,
     sasl::{SaslFailure, SaslStep, ScramUsers, ServerExchange},
@@ -106,6 +109,7 @@ impl SaslSession {
     ///
     /// # Errors
     /// The reason for closing the connection.
+    #[mutant("deleted-user-keeps-session", user.credential => None)]
     pub fn check(&self, image: &SecurityImage, now: Instant) -> Result<(), &'static str> {
         let (SessionState::Idle, Some(user)) = (&self.state, &self.user) else {
             return Err("SASL authentication is not complete");
@@ -113,7 +117,7 @@ impl SaslSession {
         if user.expires_at.is_some_and(|expires_at| now >= expires_at) {
             return Err("the SASL session has expired");
         }
-        match runtime::mutated!("deleted-user-keeps-session", user.credential, None) {
+        match user.credential {
             Some((mechanism, created_at))
                 if image.credential(&user.name, mechanism).is_none_or(|now| now.created_at != created_at) =>
             {

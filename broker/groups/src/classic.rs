@@ -46,6 +46,7 @@ use crate::ids::{Generation, GroupId, MemberId, TopicName};
 use crate::record::{ClassicGroupValue, ClassicMemberValue, Record};
 use bytes::Bytes;
 use collections::SortedSet;
+use instrumentation::mutant;
 use members::{Member, Members};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
@@ -208,6 +209,8 @@ impl ClassicGroup {
     ///
     /// A rebalance starts if the group was just downgraded from a consumer group, or if it exceeds the maximum size. In
     /// the second case the members that rejoin last are rejected.
+    #[mutant("generation-is-forgotten", value.generation => Generation::default())]
+    #[mutant("forgotten-protocol-type", has_type => has_type && value.members.is_empty(), 1 of 2)]
     pub fn from_value(
         group: GroupId,
         value: &ClassicGroupValue,
@@ -217,11 +220,9 @@ impl ClassicGroup {
     ) -> Self {
         let mut loaded = Self::new(group, config, wall);
         loaded.state_since = value.state_since;
-        loaded.generation =
-            instrumentation::mutated!("generation-is-forgotten", value.generation, Generation::default());
+        loaded.generation = value.generation;
         let has_type = !value.protocol_type.is_empty();
-        let has_type =
-            instrumentation::mutated!("forgotten-protocol-type", has_type, has_type && value.members.is_empty());
+        let has_type = has_type;
         loaded.protocol_type = has_type.then(|| value.protocol_type.clone());
         loaded.protocol.clone_from(&value.protocol);
         if !value.members.is_empty() {

@@ -16,7 +16,7 @@ use crate::{
     record::{CommittedOffset, Record},
 };
 use collections::{SortedMap, SortedSet};
-use instrumentation::{mutated, sometimes};
+use instrumentation::{mutant, sometimes};
 use map::OffsetMap;
 use protocol::{
     ids::{PartitionIndex, ProducerId, TopicId, WallMillis},
@@ -50,6 +50,11 @@ pub struct OffsetStore {
 impl OffsetStore {
     /// Applies an offset record outside a transaction. It also replaces the pending offsets with its key. A tombstone
     /// for an absent offset is ignored.
+    #[mutant(
+        "older-commit-wins",
+        partition => value.map_or(partition, |_| PartitionIndex(-1)),
+        in self.pending.replace(group, topic, partition)
+    )]
     pub fn apply(
         &mut self,
         group: &GroupId,
@@ -57,11 +62,7 @@ impl OffsetStore {
         partition: PartitionIndex,
         value: Option<&CommittedOffset>,
     ) {
-        self.pending.replace(
-            group,
-            topic,
-            mutated!("older-commit-wins", partition, value.map_or(partition, |_| PartitionIndex(-1))),
-        );
+        self.pending.replace(group, topic, partition);
         match value {
             Some(value) => self.committed.insert(group, topic, partition, value.clone()),
             None => drop(self.committed.remove(group, topic, partition)),
@@ -157,6 +158,7 @@ impl OffsetStore {
     /// Returns tombstones for a group's expired offsets, and whether they leave it without any. Offsets of subscribed
     /// topics never expire. Nor does one with a pending offset, which its tombstone would delete too
     /// (`OffsetMetadataManager.cleanupExpiredOffsets`).
+    #[mutant("pending-offset-expires", self.pending.has_group(group) => false)]
     pub fn expired_tombstones(
         &self,
         group: &str,
@@ -164,7 +166,7 @@ impl OffsetStore {
         subscribes_to: impl Fn(&str) -> bool,
         (now, retention_ms): (WallMillis, i64),
     ) -> (Vec<Record>, bool) {
-        let has_pending = mutated!("pending-offset-expires", self.pending.has_group(group), false);
+        let has_pending = self.pending.has_group(group);
         sometimes!(has_pending, "offset retention checks a group with pending offsets");
         let mut records = Vec::new();
         let mut all = !has_pending;

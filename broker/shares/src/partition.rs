@@ -25,7 +25,7 @@ mod window;
 pub use acknowledging::{AcknowledgeError, Acknowledgements};
 pub use acquiring::{AcquireLimits, AcquireMode, Acquisition, LogBatch};
 
-use instrumentation::{mutated, sometimes};
+use instrumentation::{mutant, sometimes};
 use protocol::{
     ids::{MonotonicMillis, Offset},
     share::{DeliveryState, StateBatch},
@@ -77,10 +77,11 @@ pub struct SharePartitionState {
 impl SharePartitionState {
     /// Restores the state from the share coordinator's `batches`, which are in offset order. The records between them
     /// were acquired at most, and are available again.
+    #[mutant("share-load-skips-holes", DeliveryState::Available => DeliveryState::Archived, 1 of 2)]
     pub fn load(config: DeliveryConfig, start_offset: Offset, batches: &[StateBatch]) -> Self {
         let mut window = Window::new(start_offset);
         for batch in batches {
-            let state = mutated!("share-load-skips-holes", DeliveryState::Available, DeliveryState::Archived);
+            let state = DeliveryState::Available;
             sometimes!(batch.first_offset > window.end_offset(), "stored share state has a hole");
             window.extend(batch.first_offset, RecordStatus { state, ..RecordStatus::NEW });
             let status = RecordStatus {
@@ -135,11 +136,13 @@ impl SharePartitionState {
 
     /// Releases the records of a member whose session has ended. The delivery counts, because the record may be what
     /// made the member fail (KAFKA-19972).
+    #[mutant("share-close-keeps-locks", *lock.member_id == *member_id => false)]
+    #[mutant("share-close-refunds-delivery", status.delivery_count => status.delivery_count - 1)]
     pub fn release(&mut self, member_id: &str) -> Vec<StateBatch> {
-        let held = self.locked(&|lock| mutated!("share-close-keeps-locks", *lock.member_id == *member_id, false));
+        let held = self.locked(&|lock| *lock.member_id == *member_id);
         sometimes!(!held.is_empty(), "a share session ended with acquired records");
         self.window.change(&held, &mut |_, status| {
-            let count = mutated!("share-close-refunds-delivery", status.delivery_count, status.delivery_count - 1);
+            let count = status.delivery_count;
             status.release(&self.config, count);
         })
     }
@@ -168,13 +171,12 @@ impl SharePartitionState {
     }
 
     /// Thaws the records of the write in flight, and moves the start offset to that of the write.
+    #[mutant("share-start-passes-unwritten", status.is_stored() => true)]
     pub fn complete_write(&mut self) {
         let written = self.window.select(&|status| status.durability == Durability::Writing);
         self.window.change(&written, &mut |_, status| status.durability = Durability::Stored);
         sometimes!(self.has_queued_changes(), "a share partition changed during a write of its state");
-        self.window.advance(|status| {
-            status.state.is_finished() && mutated!("share-start-passes-unwritten", status.is_stored(), true)
-        });
+        self.window.advance(|status| status.state.is_finished() && status.is_stored());
     }
 
     /// Returns the records to write to the dead-letter topic, in offset order.

@@ -8,7 +8,7 @@
 //! that it has used least recently. Refusing the new one would stop a client that has changed its member id often.
 
 use collections::{SortedMap, SortedSet};
-use instrumentation::{mutated, reachable};
+use instrumentation::{mutant, reachable};
 use protocol::{error_code::ErrorCode, ids::TopicPartition};
 use std::sync::Arc;
 
@@ -86,6 +86,7 @@ impl ShareSessionCache {
     ///
     /// # Errors
     /// `SHARE_SESSION_NOT_FOUND`, `INVALID_SHARE_SESSION_EPOCH` or `SHARE_SESSION_LIMIT_REACHED`. Nothing has changed.
+    #[mutant("share-session-accepts-old-epoch", epoch != session.next_epoch => epoch > session.next_epoch)]
     pub fn update(
         &mut self,
         key: &ShareSessionKey,
@@ -100,7 +101,7 @@ impl ShareSessionCache {
         if epoch == FINAL_EPOCH {
             return Ok(Vec::new());
         }
-        if mutated!("share-session-accepts-old-epoch", epoch != session.next_epoch, epoch > session.next_epoch) {
+        if epoch != session.next_epoch {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
         let new: Vec<_> = added.iter().filter(|tp| !session.partitions.contains(tp)).copied().collect();

@@ -14,7 +14,7 @@
 use crate::record::{ShareStateRecord, ShareStateValue};
 use crate::state::ShareState;
 use collections::SortedMap;
-use instrumentation::mutated;
+use instrumentation::mutant;
 use protocol::{
     error_code::ErrorCode,
     ids::{LeaderEpoch, Offset, TopicId, WallMillis},
@@ -132,6 +132,7 @@ impl ShareShard {
     ///
     /// # Errors
     /// `INVALID_REQUEST`, `FENCED_LEADER_EPOCH`, `FENCED_STATE_EPOCH` and `UNKNOWN_TOPIC_OR_PARTITION`, in Kafka's order.
+    #[mutant("share-read-does-not-fence", Some(*leader_epoch) => None)]
     pub fn execute(
         &self,
         key: &SharePartitionKey,
@@ -166,7 +167,7 @@ impl ShareShard {
             }),
             StateOperation::Read(leader_epoch) => {
                 result = ShareState { leader_epoch: *leader_epoch, ..initialized().state.clone() };
-                let raised = mutated!("share-read-does-not-fence", Some(*leader_epoch), None);
+                let raised = Some(*leader_epoch);
                 Some(self.update(initialized(), raised, None, &[], now)?)
             }
             StateOperation::Write(_, _, start_offset, batches) => {
@@ -199,9 +200,10 @@ impl ShareShard {
     }
 
     /// Returns the offset below which a replay needs no record (`ShareCoordinatorOffsetsManager`).
+    #[mutant("share-state-pruned-too-far", snapshots.min() => None)]
     pub fn first_needed_offset(&self) -> Offset {
         let snapshots = self.shares.values().map(|share| share.snapshot_offset);
-        mutated!("share-state-pruned-too-far", snapshots.min(), None).unwrap_or(self.latest_offset)
+        snapshots.min().unwrap_or(self.latest_offset)
     }
 
     /// Returns a new snapshot of each share partition that has had none since the last call. Returns none if that

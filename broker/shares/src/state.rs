@@ -4,6 +4,7 @@
 //! therefore takes only maxima: the result depends neither on the order of the writes nor on how often each arrives.
 //! Kafka compares delivery counts first. Here a record that has left delivery never returns to it, whatever its count.
 
+use instrumentation::mutant;
 use protocol::{
     ids::{LeaderEpoch, Offset},
     share::{DeliveryState, StateBatch, StateEpoch},
@@ -53,6 +54,7 @@ impl ShareState {
     }
 
     /// Returns the state after a write, whose batches may overlap and be in any order.
+    #[mutant("share-lag-omits-released", batch.state.is_finished() => true)]
     pub(crate) fn merged(
         &self,
         leader_epoch: LeaderEpoch,
@@ -61,9 +63,7 @@ impl ShareState {
     ) -> Self {
         let start_offset = self.start_offset.max(start_offset);
         let batches = combine([&self.batches[..], batches].concat(), start_offset.unwrap_or(Offset::ZERO));
-        let finished = batches
-            .iter()
-            .filter(|batch| instrumentation::mutated!("share-lag-omits-released", batch.state.is_finished(), true));
+        let finished = batches.iter().filter(|batch| batch.state.is_finished());
         let count: i64 = finished.map(|batch| batch.last_offset.0 - batch.first_offset.0 + 1).sum();
         Self {
             state_epoch: self.state_epoch,

@@ -11,6 +11,7 @@ use protocol::{
     record_batch::{Record, batches, records},
 };
 use runtime::disk::{DiskWork, Stalled};
+use runtime::mutant;
 use runtime::{buggify, rand, sometimes, task, time};
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +45,7 @@ impl From<Stalled> for ShardLoadError {
 ///
 /// # Errors
 /// See [`ShardLoadError`].
+#[mutant("serves-before-loaded", Offset::ZERO => end)]
 pub(super) async fn load<S: CoordinatorShard>(
     context: &ShardContext<S>,
     load_bytes: usize,
@@ -54,7 +56,7 @@ pub(super) async fn load<S: CoordinatorShard>(
     let mut loader = S::loader(context);
     let mut reads = 0;
     let mut skipped = 0;
-    let mut offset = runtime::mutated!("serves-before-loaded", Offset::ZERO, end);
+    let mut offset = Offset::ZERO;
     while offset < end {
         if buggify!("slow-coordinator-load") {
             time::sleep(Duration::from_millis(rand::range(1..300))).await;
@@ -105,6 +107,7 @@ pub(super) async fn load<S: CoordinatorShard>(
 }
 
 /// Replays the batches of one read, and returns how many batches and records cannot be decoded.
+#[mutant("tombstones-skipped-on-load", key.as_deref() => value.as_ref().and(key.as_deref()))]
 fn replay<S: CoordinatorShard>(bytes: &[u8], loader: &mut S::Loader) -> u64 {
     let mut skipped = 0;
     for batch in batches(bytes) {
@@ -114,8 +117,7 @@ fn replay<S: CoordinatorShard>(bytes: &[u8], loader: &mut S::Loader) -> u64 {
             continue;
         };
         for Record { key, value, .. } in decoded {
-            let key =
-                runtime::mutated!("tombstones-skipped-on-load", key.as_deref(), value.as_ref().and(key.as_deref()));
+            let key = key.as_deref();
             if let Err(error) = S::load(loader, &header, key.unwrap_or_default(), value.as_deref()) {
                 tracing::debug!(%error, "{} failed to decode a record", S::NAME);
                 skipped += 1;

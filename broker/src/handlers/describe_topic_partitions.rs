@@ -25,6 +25,7 @@ use protocol::{
     topic_name,
     topic_name::is_internal,
 };
+use runtime::mutant;
 use socket_server::authorizer::{AclOperation, Resource};
 use std::sync::Arc;
 
@@ -44,6 +45,7 @@ pub(super) fn handle(
 }
 
 /// Builds one page. Its partition limit is at most `page_max` and at least one.
+#[mutant("cursor-applies-to-every-topic", name == from_topic => true)]
 fn describe(
     context: &RequestContext,
     view: ClusterView<'_>,
@@ -68,11 +70,7 @@ fn describe(
     }
     let mut remaining = usize::try_from(request.response_partition_limit.min(page_max)).unwrap_or(0).max(1);
     for name in names {
-        let first = if runtime::mutated!("cursor-applies-to-every-topic", name == from_topic, true) {
-            from_partition
-        } else {
-            PartitionIndex(0)
-        };
+        let first = if name == from_topic { from_partition } else { PartitionIndex(0) };
         if remaining == 0 {
             response.next_cursor = Some(cursor(name, PartitionIndex(0)));
             break;

@@ -44,7 +44,7 @@ use protocol::{
 use runtime::{
     buggify,
     disk::DiskWork,
-    mutated, reachable, sometimes, task,
+    mutant, reachable, sometimes, task,
     time::{self, Instant},
 };
 use socket_server::authorizer::{AclOperation, Resource};
@@ -218,6 +218,7 @@ impl Fetch {
     }
 
     /// Looks up partitions, and adds them to those to read.
+    #[mutant("client-fetches-as-follower", self.follower.is_some() && !self.is_from_follower() => false)]
     fn add(&mut self, image: &Image, requested: Vec<(SessionPartition, PartitionFetchParams)>) {
         let mut requested = requested.into_iter().peekable();
         while let Some(((key, _), _)) = requested.peek() {
@@ -231,8 +232,7 @@ impl Fetch {
             } else {
                 found.find_authorized(&self.context, AclOperation::Read, image)
             };
-            let is_denied =
-                mutated!("client-fetches-as-follower", self.follower.is_some() && !self.is_from_follower(), false);
+            let is_denied = self.follower.is_some() && !self.is_from_follower();
             let allowed = if is_denied { found.and(Err(ErrorCode::TopicAuthorizationFailed)) } else { found };
             let mut partitions = Vec::new();
             while let Some(((_, partition), params)) = requested.next_if(|((topic, _), _)| *topic == key) {
@@ -288,17 +288,15 @@ impl Fetch {
     }
 
     /// Reads every partition once. The first with records may return one oversized batch, to ensure progress (KIP-74).
+    #[mutant("follower-stuck-at-large-batch", !self.is_throttled => !self.is_throttled && self.follower.is_none())]
+    #[mutant("every-partition-exceeds-limit", results.bytes == 0 => true)]
     fn read(&self, arrival: FetchAttempt) -> ReadResults {
-        let may_exceed_limit = mutated!(
-            "follower-stuck-at-large-batch",
-            !self.is_throttled,
-            !self.is_throttled && self.follower.is_none()
-        );
+        let may_exceed_limit = !self.is_throttled;
         let mut results = ReadResults::default();
         for requested in self.requested() {
             let limits = FetchLimits {
                 bytes_max: requested.bytes_max.min(self.bytes_max - results.bytes.min(self.bytes_max)),
-                at_least_one: mutated!("every-partition-exceeds-limit", results.bytes == 0, true) && may_exceed_limit,
+                at_least_one: results.bytes == 0 && may_exceed_limit,
             };
             let (fetched, status) = requested.read(limits, arrival, &self.closer_brokers);
             results.statuses.push(status);
@@ -437,13 +435,16 @@ impl Fetch {
 
     /// Removes the records that a consumer may no longer get: while its fetch waited, it may have lost a permission,
     /// its user may have been deleted, or other consumers may have used up its quota.
+    #[mutant("waiting-fetch-keeps-permission", has_new_rules => false)]
+    #[mutant(
+        "throttled-fetch-out-of-range",
+        authorized => if is_throttled { authorized.and(Err(ErrorCode::OffsetOutOfRange)) } else { authorized }
+    )]
     fn withhold(&mut self, results: &mut ReadResults) {
         let before = std::mem::replace(&mut self.context.security, self.services.metadata.security());
         let has_new_rules = !Arc::ptr_eq(&before, &self.context.security);
         let is_throttled = self.context.fetch_allowance() == Some(0);
-        if self.follower.is_some()
-            || !(mutated!("waiting-fetch-keeps-permission", has_new_rules, false) || is_throttled)
-        {
+        if self.follower.is_some() || !(has_new_rules || is_throttled) {
             return;
         }
         // This is no error, because the client may have logged in without SCRAM. Otherwise its next request fails.
@@ -452,11 +453,7 @@ impl Fetch {
         for (topic, result) in topics.zip(&mut results.partitions) {
             let Ok(fetched) = result else { continue };
             let authorized = self.context.authorize(AclOperation::Read, Resource::Topic(&topic.name));
-            if let Err(error) = mutated!(
-                "throttled-fetch-out-of-range",
-                authorized,
-                if is_throttled { authorized.and(Err(ErrorCode::OffsetOutOfRange)) } else { authorized }
-            ) {
+            if let Err(error) = authorized {
                 reachable!("waiting fetch loses its permission");
                 *result = Err(error);
             } else if is_throttled || is_deleted {
@@ -480,6 +477,16 @@ impl Fetch {
         }
     }
 
+    #[mutant(
+        "fetch-response-by-position",
+        !is_sent => !is_sent || self.follower.is_none() && fetched.as_ref().is_ok_and(|fetched| length(fetched) == 0)
+    )]
+    #[mutant(
+        "fetch-response-by-position",
+        requested.partition
+            => if self.follower.is_none() { &topic.partitions[partitions.len()] } else { requested }.partition,
+        1 of 3
+    )]
     fn response(mut self, mut results: ReadResults) -> ResponseAction {
         self.report_removals(&mut results);
         self.withhold(&mut results);
@@ -495,22 +502,13 @@ impl Fetch {
         for topic in self.topics {
             let mut partitions = Vec::new();
             for (requested, (fetched, is_sent)) in topic.partitions.iter().zip(read.by_ref()) {
-                if mutated!(
-                    "fetch-response-by-position",
-                    !is_sent,
-                    !is_sent || self.follower.is_none() && fetched.as_ref().is_ok_and(|fetched| length(fetched) == 0)
-                ) {
+                if !is_sent {
                     continue;
                 }
                 partitions.push(match fetched {
                     Ok(fetched) => {
                         requested.record_bytes_out(length(&fetched));
-                        let index = mutated!(
-                            "fetch-response-by-position",
-                            requested.partition,
-                            if self.follower.is_none() { &topic.partitions[partitions.len()] } else { requested }
-                                .partition
-                        );
+                        let index = requested.partition;
                         partition(index, fetched, self.isolation)
                     }
                     Err(error) => {

@@ -16,7 +16,7 @@ use protocol::{
     error_code::ErrorCode,
     messages::{JoinGroupRequest, JoinGroupResponse, StrBytes, join_group_response::JoinGroupResponseMember},
 };
-use runtime::{mutated, rand};
+use runtime::{mutant, rand};
 use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
@@ -61,6 +61,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 }
 
 /// Converts the request to owned values that do not retain the request buffer.
+#[mutant("join-needs-no-member-id", context.api_version >= MEMBER_ID_REQUIRED_SINCE => false)]
 fn to_join_request(context: &RequestContext, request: &JoinGroupRequest) -> JoinRequest {
     let protocols = request.protocols.iter();
     JoinRequest {
@@ -74,7 +75,7 @@ fn to_join_request(context: &RequestContext, request: &JoinGroupRequest) -> Join
             .collect(),
         session_timeout_ms: request.session_timeout_ms,
         rebalance_timeout_ms: request.rebalance_timeout_ms,
-        member_id_required: mutated!("join-needs-no-member-id", context.api_version >= MEMBER_ID_REQUIRED_SINCE, false),
+        member_id_required: context.api_version >= MEMBER_ID_REQUIRED_SINCE,
         may_skip_assignment: context.api_version >= SKIP_ASSIGNMENT_SINCE,
     }
 }

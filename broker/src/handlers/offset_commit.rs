@@ -19,6 +19,7 @@ use protocol::{
         offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic},
     },
 };
+use runtime::mutant;
 use socket_server::authorizer::AclOperation;
 use std::sync::Arc;
 
@@ -81,6 +82,7 @@ impl RequestedCommits {
 /// Writes the valid offsets in one batch, and responds once the ISR has replicated it. An unknown partition gets
 /// `UNKNOWN_TOPIC_OR_PARTITION`, and the id of a deleted topic `UNKNOWN_TOPIC_ID`. If the member may not commit, all
 /// other partitions get the same error.
+#[mutant("offset-commit-needs-only-describe", AclOperation::Read => AclOperation::Describe, 2 of 2)]
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -88,7 +90,7 @@ pub(super) fn handle(
 ) -> HandlerResult {
     let image = services.metadata.image();
     let shard = shard_for(services, context, AclOperation::Read, request.group_id.as_str());
-    let operation = runtime::mutated!("offset-commit-needs-only-describe", AclOperation::Read, AclOperation::Describe);
+    let operation = AclOperation::Read;
     let mut commits = RequestedCommits::default();
     for topic in &request.topics {
         let found = match &shard {

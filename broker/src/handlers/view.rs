@@ -11,6 +11,7 @@ use protocol::{
     ids::BrokerId,
     messages::{StrBytes, WireBrokerId},
 };
+use runtime::mutant;
 
 /// The cluster at one metadata offset, seen through one listener.
 #[derive(Clone, Copy)]
@@ -55,15 +56,9 @@ impl<'a> ClusterView<'a> {
 
     /// Returns the replicas that clients cannot reach, or whose log directory is offline or missing
     /// (`KRaftMetadataCache.getOfflineReplicas`).
+    #[mutant("failed-directory-is-not-offline", !self.image.is_online(partition, *replica) => false)]
     pub fn offline(self, partition: &PartitionImage) -> Vec<WireBrokerId> {
-        let is_offline = |replica: &BrokerId| {
-            !self.is_alive(*replica)
-                || runtime::mutated!(
-                    "failed-directory-is-not-offline",
-                    !self.image.is_online(partition, *replica),
-                    false
-                )
-        };
+        let is_offline = |replica: &BrokerId| !self.is_alive(*replica) || !self.image.is_online(partition, *replica);
         partition.replicas.iter().copied().filter(is_offline).map(Into::into).collect()
     }
 }

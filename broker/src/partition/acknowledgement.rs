@@ -12,7 +12,7 @@ use super::activity::LogActivity;
 use super::state::PartitionState;
 use protocol::error_code::ErrorCode;
 use protocol::ids::Offset;
-use runtime::mutated;
+use runtime::mutant;
 
 /// The producer's `acks` setting, which determines when the broker responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,20 +95,22 @@ impl CommitStatus {
     }
 
     /// Decides on a batch that has just been appended, and whose records are below `end`.
+    #[mutant("ack-before-replication", is_safe => self.has_enough_replicas)]
     pub fn decide(self, acks: Acks, end: Offset) -> AckDecision {
         let is_safe = self.result_for(end) == Some(Ok(()));
         match acks {
             Acks::None => AckDecision::Never,
             Acks::Leader => AckDecision::AfterFlush,
-            Acks::All if mutated!("ack-before-replication", is_safe, self.has_enough_replicas) => AckDecision::Now,
+            Acks::All if is_safe => AckDecision::Now,
             Acks::All => AckDecision::AfterCommit,
         }
     }
 
     /// Returns the result of a produce with acks=all whose records are below `end`, or `None` while it must wait
     /// (`Partition.checkEnoughReplicasReachOffset`).
+    #[mutant("ack-waits-for-next-record", self.high_watermark < end => self.high_watermark <= end)]
     pub fn result_for(self, end: Offset) -> Option<Result<(), AckError>> {
-        if mutated!("ack-waits-for-next-record", self.high_watermark < end, self.high_watermark <= end) {
+        if self.high_watermark < end {
             return None;
         }
         if !self.has_enough_replicas {

@@ -21,7 +21,7 @@
 
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset};
 use protocol::internal::RepairStatus;
-use runtime::mutated;
+use runtime::mutant;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -139,8 +139,9 @@ impl LogActivity {
     /// Returns how long a follower must wait before it fetches, if at all. It must not report records as replicated
     /// during a flush, or as removed before their truncation is durable. During a quarantine, its log is about to be
     /// truncated.
+    #[mutant("fetch-before-truncation-sync", self.is_syncing() => false)]
     pub fn fetch_pause(&self) -> Option<Duration> {
-        if self.is_flushing || mutated!("fetch-before-truncation-sync", self.is_syncing(), false) {
+        if self.is_flushing || self.is_syncing() {
             return Some(FLUSH_PAUSE);
         }
         if self.quarantine == Quarantine::Copying {
@@ -243,8 +244,9 @@ impl LogActivity {
 
     /// Decides how to go on with a truncation that would remove `tail`, which reaches to the log end offset.
     #[must_use]
+    #[mutant("truncates-without-copy", tail.is_empty() => true)]
     pub fn request_quarantine(&mut self, tail: Range<Offset>) -> QuarantineStep {
-        if mutated!("truncates-without-copy", tail.is_empty(), true) {
+        if tail.is_empty() {
             return QuarantineStep::Truncate;
         }
         let has_copy = match &self.quarantine {

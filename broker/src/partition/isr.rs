@@ -19,6 +19,7 @@ use super::update::PartitionUpdate;
 use collections::SortedSet;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};
+use runtime::mutant;
 use std::time::Duration;
 
 /// The backoff before the next ISR expansion after the controller rejects a proposal with `INELIGIBLE_REPLICA`.
@@ -278,11 +279,12 @@ impl FollowerProgress {
     /// Returns the lowest log start offset of the leader and its followers on active brokers
     /// (`Partition.lowWatermarkIfLeader`). Unlike Kafka, it ignores a follower in controlled shutdown as well as a
     /// fenced one, so that a rolling restart does not make DeleteRecords time out.
+    #[mutant("deleted-on-the-leader", starts.fold(log_start_offset, Offset::min) => log_start_offset)]
     pub fn low_watermark(&self, log_start_offset: Offset, brokers: &impl BrokerLookup) -> Offset {
         let live = self.followers.iter().filter(|follower| brokers.is_active(follower.broker_id));
         let starts =
             live.map(|follower| follower.progress.map_or(Offset::UNKNOWN, |progress| progress.log_start_offset));
-        runtime::mutated!("deleted-on-the-leader", starts.fold(log_start_offset, Offset::min), log_start_offset)
+        starts.fold(log_start_offset, Offset::min)
     }
 
     /// Returns whether the broker is one of the partition's followers.
@@ -292,11 +294,12 @@ impl FollowerProgress {
 
     /// Returns whether `broker_epoch` is older than one known from the metadata or from the follower's fetches. If so,
     /// a later incarnation may have lost the records that this fetch reports (KIP-903).
+    #[mutant("stale-broker-epoch", is_stale => false)]
     pub fn is_stale(&self, follower: BrokerId, broker_epoch: BrokerEpoch, brokers: &impl BrokerLookup) -> bool {
         let registered = brokers.broker_epoch(follower);
         let seen = self.follower(follower).and_then(|follower| follower.progress).map(|progress| progress.broker_epoch);
         let is_stale = registered.max(seen).is_some_and(|known| broker_epoch < known);
-        runtime::mutated!("stale-broker-epoch", is_stale, false)
+        is_stale
     }
 
     /// Records a follower's fetch, which confirms that it has all records below `fetch_offset`. Ignores other brokers.
@@ -350,6 +353,10 @@ impl FollowerProgress {
 
     /// Returns the offset below which all current, proposed and joining members of the ISR have the leader's records.
     /// It is the upper bound of the high watermark (`Partition.maybeIncrementLeaderHW`).
+    #[mutant(
+        "no-maximal-isr",
+        is_awaited => is_awaited && (!self.is_in_flight() || self.isr.contains(&follower.broker_id))
+    )]
     pub fn replicated_to(&self, leader_end: Offset, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Offset {
         let mut lowest = leader_end;
         for follower in &self.followers {
@@ -360,11 +367,7 @@ impl FollowerProgress {
             // is about to join: it might otherwise never reach the high watermark of a leader that is alone in the ISR.
             let is_awaited =
                 self.is_in_maximal_isr(follower.broker_id) || self.is_joining(follower, leader_end, now, brokers);
-            if runtime::mutated!(
-                "no-maximal-isr",
-                is_awaited,
-                is_awaited && (!self.is_in_flight() || self.isr.contains(&follower.broker_id))
-            ) {
+            if is_awaited {
                 lowest = follower.log_end_offset();
             }
         }
@@ -403,6 +406,12 @@ impl FollowerProgress {
 
     /// Proposes to add every in-sync follower to the ISR, unless a proposal is in flight (`Partition.maybeExpandIsr`).
     /// The maximal ISR includes the new members immediately, before the controller responds.
+    #[mutant("isr-join-below-epoch-start", end >= high_watermark.max(self.epoch_start) => end >= high_watermark)]
+    #[mutant(
+        "isr-join-needs-new-record",
+        has_all_committed(follower.log_end_offset())
+            => has_all_committed(follower.log_end_offset()) && follower.log_end_offset() > self.epoch_start
+    )]
     pub fn propose_expansion(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -419,22 +428,12 @@ impl FollowerProgress {
 
         // A member can be elected, so it needs every committed record. A new leader's high watermark may be behind
         // those, but the start of its epoch is not (KAFKA-7128).
-        let has_all_committed = |end: Offset| {
-            runtime::mutated!(
-                "isr-join-below-epoch-start",
-                end >= high_watermark.max(self.epoch_start),
-                end >= high_watermark
-            )
-        };
+        let has_all_committed = |end: Offset| end >= high_watermark.max(self.epoch_start);
         // The fetch must be recent. Kafka checks for expansion only on a fetch, but gregor checks on every change:
         // while the high watermark cannot advance, a follower that has stopped fetching would rejoin at once.
         let joins = |follower: &&Follower| {
             !self.isr.contains(&follower.broker_id)
-                && runtime::mutated!(
-                    "isr-join-needs-new-record",
-                    has_all_committed(follower.log_end_offset()),
-                    has_all_committed(follower.log_end_offset()) && follower.log_end_offset() > self.epoch_start
-                )
+                && has_all_committed(follower.log_end_offset())
                 && self.has_fetched_recently(follower, now)
                 && self.is_eligible(follower, brokers)
         };
@@ -500,12 +499,14 @@ impl FollowerProgress {
     }
 
     /// Returns whether the follower has fetched within `replica.lag.time.max.ms`.
+    #[mutant("isr-join-on-stale-fetch", follower.progress.is_some_and(is_recent) => true)]
     fn has_fetched_recently(&self, follower: &Follower, now: MonotonicMillis) -> bool {
         let is_recent = |progress: FetchState| Duration::from_millis(now.since(progress.fetched_at)) <= self.lag_max;
-        runtime::mutated!("isr-join-on-stale-fetch", follower.progress.is_some_and(is_recent), true)
+        follower.progress.is_some_and(is_recent)
     }
 
     /// Returns whether the follower keeps up with the leader, and the controller would accept it into the ISR.
+    #[mutant("hw-waits-for-stopped-follower", self.is_eligible(follower, brokers) => true)]
     fn is_joining(
         &self,
         follower: &Follower,
@@ -513,8 +514,7 @@ impl FollowerProgress {
         now: MonotonicMillis,
         brokers: &impl BrokerLookup,
     ) -> bool {
-        follower.is_caught_up(leader_end, now, self.lag_max)
-            && runtime::mutated!("hw-waits-for-stopped-follower", self.is_eligible(follower, brokers), true)
+        follower.is_caught_up(leader_end, now, self.lag_max) && self.is_eligible(follower, brokers)
     }
 
     /// Returns whether the controller would accept the follower into the ISR: its broker is active, and it has fetched
@@ -522,13 +522,13 @@ impl FollowerProgress {
     ///
     /// Unlike Kafka's leader, it also checks the log directory. A follower whose disk has failed would otherwise hold
     /// back the high watermark for `replica.lag.time.max.ms`.
+    #[mutant("stale-broker-epoch", registered == Some(progress.broker_epoch) => true)]
+    #[mutant("fenced-joins-isr", is_active => true)]
     fn is_eligible(&self, follower: &Follower, brokers: &impl BrokerLookup) -> bool {
         let registered = brokers.broker_epoch(follower.broker_id);
         let is_active = brokers.is_active(follower.broker_id);
-        let same_incarnation = |progress: FetchState| {
-            runtime::mutated!("stale-broker-epoch", registered == Some(progress.broker_epoch), true)
-        };
-        runtime::mutated!("fenced-joins-isr", is_active, true)
+        let same_incarnation = |progress: FetchState| registered == Some(progress.broker_epoch);
+        is_active
             && follower.progress.is_some_and(same_incarnation)
             && !follower.is_ineligible
             && !brokers.has_offline_replica(follower.broker_id)

@@ -51,7 +51,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, Sequence, TopicPartition};
 use protocol::transaction::ProducerIdAndEpoch;
 use runtime::disk::{DiskLock, Patience, Stalled};
 use runtime::sync::{Lock, LockGuard, LockRank, Notify};
-use runtime::{mutated, sometimes};
+use runtime::{mutant, sometimes};
 use std::sync::{Arc, Weak, atomic::AtomicU64};
 use storage::Log;
 
@@ -300,13 +300,15 @@ impl Replica {
     }
 }
 
+#[mutant("checkpoint-without-clamp", clamped => checkpoint)]
+#[mutant("lag-limit-too-long", context.lag_max => context.lag_max * 5)]
 fn initial_state(log: &Log, checkpoint: Option<Offset>, context: &ReplicaContext) -> PartitionState {
     let start = log.log_start_offset();
     let end = log.log_end_offset();
     let checkpoint = checkpoint.unwrap_or(start);
     sometimes!(checkpoint > end, "checkpointed high watermark exceeds the recovered log end offset");
     let clamped = initial_high_watermark(checkpoint, start, end);
-    let high_watermark = mutated!("checkpoint-without-clamp", clamped, checkpoint);
-    let lag_max = mutated!("lag-limit-too-long", context.lag_max, context.lag_max * 5);
+    let high_watermark = clamped;
+    let lag_max = context.lag_max;
     PartitionState::new(context.local, lag_max, (start, end), high_watermark)
 }

@@ -22,6 +22,7 @@ use super::update::PartitionUpdate;
 use collections::SortedSet;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, PartitionEpoch};
 use protocol::internal::LogStart;
+use runtime::mutant;
 use std::time::Duration;
 
 /// The replication role of a replica.
@@ -314,6 +315,12 @@ impl PartitionState {
     ///
     /// # Errors
     /// See [`FetchRejection`].
+    #[mutant(
+        "out-of-range-past-hw",
+        offset < log_start_offset
+            => offset < log_start_offset
+                || self.is_leader() && offset > self.high_watermark && matches!(reader, FetchOrigin::Consumer { .. })
+    )]
     pub fn plan_fetch(
         &self,
         log_start_offset: Offset,
@@ -328,12 +335,7 @@ impl PartitionState {
         let log_end_offset = self.log_end_offset;
         let out_of_range = FetchRejection::OffsetOutOfRange { offset, log_start_offset, log_end_offset };
         let not_available = FetchRejection::OffsetNotAvailable { offset, high_watermark: self.high_watermark };
-        if runtime::mutated!(
-            "out-of-range-past-hw",
-            offset < log_start_offset,
-            offset < log_start_offset
-                || self.is_leader() && offset > self.high_watermark && matches!(reader, FetchOrigin::Consumer { .. })
-        ) {
+        if offset < log_start_offset {
             return Err(out_of_range);
         }
         let is_leader = self.is_leader();
@@ -362,6 +364,8 @@ impl PartitionState {
     }
 
     /// Returns the exclusive upper bound of the offsets that `reader` may fetch.
+    #[mutant("follower-reads-past-hw", bound => if self.is_leader() { bound } else { end }, 1 of 2)]
+    #[mutant("reads-past-hw", bound => end, 2 of 2)]
     pub fn upper_bound(&self, reader: &FetchOrigin, last_stable_offset: Offset) -> Offset {
         let bound = match reader {
             FetchOrigin::Follower(_) => self.log_end_offset,
@@ -371,8 +375,8 @@ impl PartitionState {
             }
         };
         let end = self.log_end_offset;
-        let bound = runtime::mutated!("follower-reads-past-hw", bound, if self.is_leader() { bound } else { end });
-        runtime::mutated!("reads-past-hw", bound, end)
+        let bound = bound;
+        bound
     }
 
     fn check_reader(
@@ -441,13 +445,14 @@ impl PartitionState {
     /// (`ReplicaFetcherThread.processPartitionData`).
     ///
     /// The local high watermark never decreases here, even if a new leader initially reports a lower one.
+    #[mutant("follower-commits-its-log", committed => log_end_offset)]
     pub fn on_follower_append(&mut self, log_end_offset: Offset, high_watermark: Offset) -> Option<Offset> {
         assert!(matches!(self.role, ReplicaRole::Follower), "follower append in role {:?}", self.role);
         assert!(log_end_offset >= self.log_end_offset, "{log_end_offset} >= {}", self.log_end_offset);
         self.log_end_offset = log_end_offset;
         self.assert_invariants();
         let committed = high_watermark.min(log_end_offset);
-        self.raise_high_watermark(runtime::mutated!("follower-commits-its-log", committed, log_end_offset))
+        self.raise_high_watermark(committed)
     }
 
     /// Records a truncation to `log_end_offset`. A truncation below the log start offset lowers that offset too.
@@ -486,8 +491,9 @@ impl PartitionState {
 
     /// Re-evaluates the high watermark and then ISR expansion. In this order, a follower that was just removed must
     /// first reach the new high watermark. The call is cheap if nothing changed.
+    #[mutant("hw-advance-unnoticed", self.advance_high_watermark(now, brokers) => None)]
     pub fn reevaluate(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> ReplicaEffects {
-        let high_watermark = runtime::mutated!("hw-advance-unnoticed", self.advance_high_watermark(now, brokers), None);
+        let high_watermark = self.advance_high_watermark(now, brokers);
         ReplicaEffects { high_watermark, propose: self.maybe_expand_isr(now, brokers) }
     }
 

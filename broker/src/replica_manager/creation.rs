@@ -24,7 +24,7 @@ use collections::SortedMap;
 use metadata::image::{Image, PartitionImage};
 use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch, TopicPartition};
 use runtime::disk::{Disk, DiskWork, OpenMode};
-use runtime::{mutated, reachable, task, time};
+use runtime::{mutant, reachable, task, time};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{Log, LogConfig, LogError, directory};
@@ -212,6 +212,7 @@ impl ReplicaManager {
     /// Returns whether the replica's log directory is missing, the partition has no leader, and another replica may
     /// have the records or is the one to start empty. An empty log must not be elected ahead of the records. An ELR
     /// member counts even if its directory has failed.
+    #[mutant("replaced-disk-is-trusted", waits => false)]
     fn waits_for_leader(&self, tp: TopicPartition) -> bool {
         let image = self.context.image.get();
         let local = self.context.local;
@@ -225,7 +226,7 @@ impl ReplicaManager {
         let other_may_have_records = others.any(|other| state.elr.contains(other) || image.is_online(state, *other));
         let waits =
             is_directory_missing && (other_may_have_records || replica_to_start_empty(&image, state) != Some(local));
-        mutated!("replaced-disk-is-trusted", waits, false)
+        waits
     }
 
     fn is_creation_current(&self, tp: TopicPartition, creation: u64) -> bool {

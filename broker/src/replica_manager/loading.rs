@@ -34,7 +34,7 @@ use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, Offset, PartitionIndex, TopicPartition};
 use runtime::disk::Disk;
 use runtime::sync::{AsyncMutex, Lock, LockGuard, LockRank, Notify, Semaphore, mpsc};
-use runtime::{mutated, reachable, sometimes, task};
+use runtime::{mutant, reachable, sometimes, task};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
@@ -581,6 +581,7 @@ async fn deduplicate_logs(
 /// Returns whether `log` has every record of `other` that was not deleted since. Two logs that have the same leader
 /// epoch at an offset are equal up to that offset (KIP-101). A log under another name is an operator's copy, and never
 /// counts.
+#[mutant("newer-duplicate-wins", has_all => inner.compare(&outer).is_le())]
 fn supersedes(log: &Partition, other: &Partition) -> bool {
     let inner = lock(other).extent();
     let is_empty = lock(other).state().local_start_offset() == inner.end;
@@ -590,7 +591,7 @@ fn supersedes(log: &Partition, other: &Partition) -> bool {
     let has_deleted_all =
         replica.state().local_start_offset() >= inner.end && replica.log().latest_epoch() >= inner.last_epoch;
     let has_all = !replica.is_damaged() && outer.end >= inner.end && (is_empty || continues || has_deleted_all);
-    log.topic() == other.topic() && mutated!("newer-duplicate-wins", has_all, inner.compare(&outer).is_le())
+    log.topic() == other.topic() && has_all
 }
 
 fn lock(loaded: &Partition) -> LockGuard<'_, Replica> {

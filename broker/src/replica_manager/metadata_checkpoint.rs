@@ -7,6 +7,7 @@
 use super::ReplicaManager;
 use crate::failure::METADATA_CHECKPOINT;
 use protocol::internal::{MetadataCheckpoint, MetadataPosition};
+use runtime::mutant;
 use storage::LogError;
 
 impl ReplicaManager {
@@ -43,13 +44,14 @@ impl ReplicaManager {
 
     /// Rewrites the checkpoint of a directory if the metadata has changed. Does nothing until the metadata contains
     /// this incarnation's registration, because the controller may not have acted on the old checkpoint yet.
+    #[mutant("isr-response-is-not-checkpointed", self.context.image.checkpoint_ahead() => None)]
     pub(super) async fn write_metadata_checkpoint(&self, number: usize) {
         let directory = &self.directories[number];
         if directory.has_failed() || !self.replicas.lock().is_active {
             return;
         }
         let mut checkpoints = directory.checkpoints.lock().await;
-        let ahead = runtime::mutated!("isr-response-is-not-checkpointed", self.context.image.checkpoint_ahead(), None);
+        let ahead = self.context.image.checkpoint_ahead();
         let image = self.context.image.get();
         let offset = ahead.map_or(image.offset(), |ahead| ahead.position.offset);
         if checkpoints.metadata_offset == offset {

@@ -21,7 +21,7 @@ use crate::partition::STALL_WAIT_MAX;
 use futures_util::future::{join_all, select_all};
 use metadata::config::broker_keys;
 use runtime::sync::{Shutdown, oneshot};
-use runtime::{mutated, reachable, task};
+use runtime::{mutant, reachable, task};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +34,8 @@ impl ReplicaManager {
         }
     }
 
+    #[mutant("slow-directory-fails", timeout => Duration::ZERO, 1 of 2)]
+    #[mutant("hung-directory-never-fails", timeout => Duration::MAX, in disk.monitor(timeout, on_overdue))]
     async fn monitor(self: &Arc<Self>, dir_index: usize) {
         let disk = &self.directories[dir_index].disk;
         let timeout = self.io_timeout();
@@ -41,8 +43,8 @@ impl ReplicaManager {
             tracing::warn!(directory = %disk.root(), "log directory is slow: a read or write has not returned");
             self.send_to_fetchers(FetcherCommand::Restart);
         };
-        let timeout = mutated!("slow-directory-fails", timeout, Duration::ZERO);
-        disk.monitor(mutated!("hung-directory-never-fails", timeout, Duration::MAX), on_overdue).await;
+        let timeout = timeout;
+        disk.monitor(timeout, on_overdue).await;
         reachable!("a hung log directory timed out");
         tracing::error!(directory = %disk.root(), ?timeout, "log directory timed out: an operation does not return");
         self.send_to_fetchers(FetcherCommand::Restart);

@@ -37,6 +37,7 @@ use plan::CopyPosition;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{DirectoryId, Offset, PartitionIndex, TopicPartition};
 use runtime::disk::Stalled;
+use runtime::mutant;
 use runtime::{mark, rand, reachable, sometimes, task, time};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -261,6 +262,7 @@ impl ReplicaManager {
         self.correct_assignment(&self.context.image.get(), &partition);
     }
 
+    #[mutant("cancelled-move-leaves-copy", to => partition.directory(), in &self.directories[to])]
     async fn copy_until_done(self: &Arc<Self>, partition: &Arc<Partition>, to: usize, progress: &Arc<MoveProgress>) {
         loop {
             let name = directory::future_name(&partition.directory_name(), rand::uuid());
@@ -281,8 +283,7 @@ impl ReplicaManager {
                     if error.is_target_disk_failure() {
                         self.fail_directory(to);
                     }
-                    let target =
-                        &self.directories[runtime::mutated!("cancelled-move-leaves-copy", to, partition.directory())];
+                    let target = &self.directories[to];
                     remove_directory(&target.disk, name).await;
                     break;
                 }

@@ -11,7 +11,7 @@ use crate::partition::Partition;
 use metadata::image::Image;
 use protocol::ids::{Offset, PartitionIndex, TopicPartition};
 use runtime::disk::{Disk, DiskWork, Stalled};
-use runtime::{mutated, observe, reachable, task, time};
+use runtime::{mutant, observe, reachable, task, time};
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +22,7 @@ impl ReplicaManager {
     /// Removes a replica that the metadata no longer assigns to this broker. Its directory is renamed immediately, to
     /// free the name, and deleted later. After an unclean leader election the log is quarantined instead if it may hold
     /// acknowledged records that no other replica has.
+    #[mutant("truncates-without-copy", may_have_last_copy => false)]
     pub(super) fn remove(self: &Arc<Self>, image: &Image, tp: TopicPartition) {
         let removed = {
             let mut replicas = self.replicas.lock();
@@ -33,7 +34,7 @@ impl ReplicaManager {
         self.stop_copying(tp);
         let Ok(is_passed_over) = partition.lock().map(|replica| replica.predates_unclean_election()) else { return };
         let may_have_last_copy = image.partition(tp).is_some() && is_passed_over;
-        if mutated!("truncates-without-copy", may_have_last_copy, false) {
+        if may_have_last_copy {
             reachable!("a replica that is removed after an unclean election is quarantined");
             tracing::warn!(
                 partition = %tp, topic = %partition.topic(),
@@ -167,13 +168,14 @@ impl ReplicaManager {
         }
     }
 
+    #[mutant("deleted-log-stays", delay => 1_000 * delay)]
     pub(super) fn remove_later(&self, number: usize, renamed: String, delay: Duration) {
         let disk = self.directories[number].disk.clone();
         task::spawn("log-deletion", async move {
             if let Err(error) = disk.sync_directory("").await {
                 tracing::warn!(%error, "failed to sync log directory: a power loss may restore a deleted log");
             }
-            time::sleep(mutated!("deleted-log-stays", delay, 1_000 * delay)).await;
+            time::sleep(delay).await;
             remove_directory(&disk, renamed).await;
         });
     }

@@ -15,7 +15,7 @@
 mod wait;
 
 use super::ReplicaManager;
-use runtime::{mutated, reachable, time};
+use runtime::{mutant, reachable, time};
 use std::future::pending;
 use std::io;
 use std::sync::atomic::Ordering;
@@ -31,6 +31,8 @@ struct BrokenDirectory {
 impl ReplicaManager {
     /// Waits until the log directories that have timed out answer again, and it is this broker's turn to restart.
     /// Returns their paths. Never completes after an I/O error.
+    #[mutant("restart-while-disk-hangs", answers => true, 1 of 2)]
+    #[mutant("resumed-directory-stays-offline", step => RestartStep::Silent, 1 of 5)]
     pub async fn directories_resumed(&self) -> Vec<String> {
         self.any_directory_timed_out().await;
 
@@ -39,7 +41,7 @@ impl ReplicaManager {
         loop {
             time::sleep(PROBE_INTERVAL).await;
             let answers = match self.probe_directories().await {
-                Ok(answers) => mutated!("restart-while-disk-hangs", answers, true),
+                Ok(answers) => answers,
                 Err(BrokenDirectory { path, error }) => {
                     tracing::error!(
                         directory = %path, error = error.map(|error| error.to_string()),
@@ -50,7 +52,7 @@ impl ReplicaManager {
             };
 
             let step = wait.on_probe(answers, &self.context.image.get());
-            let step = mutated!("resumed-directory-stays-offline", step, RestartStep::Silent);
+            let step = step;
             if step != last_step {
                 log_step(step, &self.timed_out_directories().join(","));
             }

@@ -48,6 +48,7 @@ use protocol::messages::{
 };
 use protocol::record_batch::BatchHeader;
 use request::{forgotten, topics};
+use runtime::mutant;
 use runtime::time::{self, Instant};
 use runtime::{buggify, rand, reachable, sometimes};
 use std::sync::Arc;
@@ -367,6 +368,7 @@ impl Fetcher {
     }
 
     /// Handles `OFFSET_OUT_OF_RANGE`: looks up the leader's log start and end offsets, and truncates accordingly.
+    #[mutant("corrupt-epoch-is-trusted", has_corrupt_epoch => false)]
     async fn reset(&mut self, sent: &FollowerPosition, partition: &Partition) -> Result<(), ErrorCode> {
         let mut start = self.list_offset(partition, sent.leader_epoch, -2).await?;
         let is_empty = sent.log_start_offset == sent.fetch_offset;
@@ -384,9 +386,7 @@ impl Fetcher {
         let mut replica = partition.lock().map_err(storage_error)?;
         let has_corrupt_epoch = sent.last_fetched_epoch > Some(sent.leader_epoch);
         let truncated = match truncation::on_out_of_range(sent.fetch_offset, start, end) {
-            Truncation::None if runtime::mutated!("corrupt-epoch-is-trusted", has_corrupt_epoch, false) => {
-                replica.discard_last_epoch(sent)
-            }
+            Truncation::None if has_corrupt_epoch => replica.discard_last_epoch(sent),
             Truncation::None => return Err(ErrorCode::OffsetOutOfRange),
             truncation => replica.truncate(sent, |_| truncation),
         };

@@ -24,7 +24,7 @@ use protocol::messages::{
 use runtime::disk::Stalled;
 use runtime::sync::{Shutdown, mpsc};
 use runtime::time::{self, Instant};
-use runtime::{buggify, mutated, rand};
+use runtime::{buggify, mutant, rand};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -109,9 +109,9 @@ impl AlterPartitionManager {
         }
     }
 
+    #[mutant("lost-isr-change-is-not-reported", self.context.image.checkpoint_ahead().is_some() => false)]
     fn has_request(&self) -> bool {
-        !self.pending.is_empty()
-            || mutated!("lost-isr-change-is-not-reported", self.context.image.checkpoint_ahead().is_some(), false)
+        !self.pending.is_empty() || self.context.image.checkpoint_ahead().is_some()
     }
 
     /// Keeps the checkpoint of a response, or forgets the previous one once the controller has acted on its loss.

@@ -15,6 +15,7 @@
 
 use crate::partition::position::{EpochEnd, Truncation};
 use protocol::ids::Offset;
+use runtime::mutant;
 
 /// Returns the truncation offset for the diverging epoch `leader` of a fetch response
 /// (`AbstractFetcherThread.getOffsetTruncationState`).
@@ -22,11 +23,12 @@ use protocol::ids::Offset;
 /// `local` is the local end of that epoch, or of the largest local epoch below it; `None` if the log has no such epoch.
 /// If it is a lower epoch, the next fetch sends that epoch and a second truncation may follow. In each round the leader
 /// returns an older epoch, so there are no more rounds than epochs.
+#[mutant("one-step-back", to => to.max(log_end_offset.plus(-1).max(Offset::ZERO)))]
 pub fn truncate_to(leader: EpochEnd, local: Option<EpochEnd>, log_end_offset: Offset) -> Offset {
     // One leader wrote all records of an epoch, so both logs can share that epoch only up to the lower of its two ends.
     let shared = local.map_or(leader.end_offset, |local| local.end_offset.min(leader.end_offset));
     let to = shared.min(log_end_offset);
-    runtime::mutated!("one-step-back", to, to.max(log_end_offset.plus(-1).max(Offset::ZERO)))
+    to
 }
 
 /// Returns the truncation for offset `to`. If `to` is at or below a nonzero leader log start offset, the records below

@@ -29,7 +29,7 @@ use protocol::{
     record_batch::{BatchBuilder, DecompressedBatch, RecordHeader, batches},
     share::{SharePartitionKey, StateBatch},
 };
-use runtime::{disk::DiskWork, sync::Semaphore, task, time};
+use runtime::{disk::DiskWork, mutant, sync::Semaphore, task, time};
 use std::{ops::Range, sync::Arc};
 
 /// The size at which a batch of dead letters is full, in bytes: half the default `max.message.bytes`.
@@ -163,6 +163,7 @@ impl DeadLetterWriter {
     }
 
     /// Tries one batch under the current configuration, and returns how many letters are now written or dropped.
+    #[mutant("dead-letter-is-not-retried", Err(error) => Ok(count))]
     async fn attempt(&self, letters: &mut PendingLetters<'_>) -> Result<i64, ErrorCode> {
         let image = self.metadata.image();
         let key = letters.key;
@@ -210,7 +211,7 @@ impl DeadLetterWriter {
                 }
                 Ok(0)
             }
-            Err(error) => runtime::mutated!("dead-letter-is-not-retried", Err(error), Ok(count)),
+            Err(error) => Err(error),
         }
     }
 

@@ -16,7 +16,7 @@ use protocol::{
     share::{DeliveryState, SharePartitionKey, StateBatch},
 };
 use runtime::{
-    observe, sometimes,
+    mutant, observe, sometimes,
     sync::{AsyncMutex, Lock, LockGuard, LockRank, Notify, oneshot},
     time::{self, Instant},
 };
@@ -235,6 +235,7 @@ impl SharePartition {
     ///
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER`, and those of [`SharePartitionState::acknowledge`]. None of them is applied then.
+    #[mutant("share-confirms-before-write", changed.iter().all(|it| it.state == DeliveryState::Acquired) => true)]
     pub(crate) fn acknowledge(
         &self,
         member_id: &Arc<str>,
@@ -248,11 +249,7 @@ impl SharePartition {
         self.emit_change(&changed, &|| ChangeCause::Acknowledgement(member_id.clone()));
         self.metrics.count_acknowledgements(acknowledgements, state.start_offset());
         self.schedule(delivery);
-        if runtime::mutated!(
-            "share-confirms-before-write",
-            changed.iter().all(|it| it.state == DeliveryState::Acquired),
-            true
-        ) {
+        if changed.iter().all(|it| it.state == DeliveryState::Acquired) {
             return Ok(PendingAcknowledgement(None));
         }
         let (confirm, confirmed) = oneshot::channel();

@@ -21,7 +21,7 @@ use protocol::{
     share::StateEpoch,
 };
 use runtime::{
-    reachable, sometimes,
+    mutant, reachable, sometimes,
     sync::{OwnedSemaphorePermit, oneshot},
     task, time,
 };
@@ -85,6 +85,7 @@ impl SharePartition {
         }
     }
 
+    #[mutant("share-leader-ignores-chosen-start", write.start_offset => Offset::ZERO, 2 of 2)]
     async fn load(&self, persister: &SharePersister) -> Result<StoredPosition, ErrorCode> {
         let ShareState { state_epoch, start_offset, batches, .. } = self.read(persister).await?;
         runtime::mark!(
@@ -98,7 +99,7 @@ impl SharePartition {
                 let write = StateWrite { start_offset: self.initial_offset().await?, batches: Vec::new() };
                 self.emit(&|| DeliveryAction::ChoseStart(write.start_offset));
                 self.write(persister, state_epoch, &write).await?;
-                runtime::mutated!("share-leader-ignores-chosen-start", write.start_offset, Offset::ZERO)
+                write.start_offset
             }
         };
         let log_end_offset = self.partition.lock_unless_stalled().ok().map(|replica| replica.state().log_end_offset());

@@ -28,7 +28,7 @@ use protocol::{
     },
     transaction::TRANSACTION_STATE_TOPIC,
 };
-use runtime::{buggify, mutated, rand, reachable, sometimes, task, time};
+use runtime::{buggify, mutant, rand, reachable, sometimes, task, time};
 use std::{
     sync::{
         Arc,
@@ -117,6 +117,7 @@ impl MarkerSender {
     ///
     /// # Errors
     /// If a later coordinator has taken over.
+    #[mutant("marker-of-wrong-version", decision.version => metadata.image().features.transaction_version())]
     pub async fn send(
         &self,
         state_partition: PartitionIndex,
@@ -133,8 +134,7 @@ impl MarkerSender {
         while !is_current(&metadata.image()) {
             metadata.wait_until(time::now() + ATTEMPT_MAX, is_current).await;
         }
-        let version =
-            mutated!("marker-of-wrong-version", decision.version, metadata.image().features.transaction_version());
+        let version = decision.version;
         let producer = decision.producer;
         let result = decision.result;
         let decided_at = Some(decided_at);
@@ -253,13 +253,12 @@ impl Addressee {
 }
 
 /// Groups the partitions by their leader, in their order, and drops those that were deleted.
+#[mutant("leaderless-is-deleted", found => found.filter(|(_, state)| state.leader.is_some()))]
 fn group_by_leader(image: &Image, partitions: Vec<NamedPartition>) -> SortedMap<Option<BrokerId>, Vec<Addressee>> {
     let mut by_leader: SortedMap<_, Vec<_>> = SortedMap::new();
     for name in partitions {
         let found = image.topic_by_name(&name.0).and_then(|topic| Some((topic.id, topic.partition(name.1)?)));
-        let Some((topic_id, state)) =
-            mutated!("leaderless-is-deleted", found, found.filter(|(_, state)| state.leader.is_some()))
-        else {
+        let Some((topic_id, state)) = found else {
             tracing::info!(topic = &*name.0, partition = name.1.0, "marker dropped: the partition was deleted");
             continue;
         };

@@ -18,7 +18,7 @@ use protocol::{
     internal::LogStart,
     record_batch::crc32c,
 };
-use runtime::disk::Disk;
+use runtime::{disk::Disk, mutant};
 use std::fmt::Write;
 
 /// Holds each log's recovery point: the offset below which the log is durable.
@@ -95,13 +95,14 @@ impl Checkpoint {
     ///
     /// # Errors
     /// Describes a wrong checksum, an unsupported version, a malformed line, or a wrong entry count.
+    #[mutant("checkpoint-is-trusted", checksum != checksum_entry(text) => false)]
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut checkpoint = Self::default();
         if text.is_empty() {
             return Ok(checkpoint);
         }
         let (text, checksum) = text.split_at(text.rfind('#').unwrap_or(text.len()));
-        if !checksum.is_empty() && runtime::mutated!("checkpoint-is-trusted", checksum != checksum_entry(text), false) {
+        if !checksum.is_empty() && checksum != checksum_entry(text) {
             return Err("the checksum does not match".to_owned());
         }
         let mut lines = text.lines();

@@ -59,7 +59,10 @@ use protocol::{
     internal::CompactionState,
     record_batch::{BatchHeader, DecompressedBatch, EndTransactionMarker, check_crc},
 };
-use runtime::disk::{Disk, File};
+use runtime::{
+    disk::{Disk, File},
+    mutant,
+};
 use std::{
     collections::VecDeque,
     sync::{
@@ -309,6 +312,11 @@ impl LogCompaction {
     }
 
     /// Adds a segment's keys to the map. Returns `false` if it reached the first uncleanable offset or the map is full.
+    #[mutant("marker-key-dedupe", false => true, 2 of 3)]
+    #[mutant(
+        "cleaner-ignores-transactional-keys",
+        transactions.on_data(&header) == Outcome::Committed => !header.is_transactional()
+    )]
     fn map_segment(
         &self,
         source: &SourceSegment,
@@ -324,13 +332,9 @@ impl LogCompaction {
             self.log.check()?;
             let has_keys = if header.is_control() {
                 transactions.on_control(&header, EndTransactionMarker::from_batch(bytes));
-                runtime::mutated!("marker-key-dedupe", false, true)
+                false
             } else {
-                runtime::mutated!(
-                    "cleaner-ignores-transactional-keys",
-                    transactions.on_data(&header) == Outcome::Committed,
-                    !header.is_transactional()
-                )
+                transactions.on_data(&header) == Outcome::Committed
             };
             if has_keys && header.last_offset() >= first_dirty {
                 // A record that consumers cannot read must not replace one that they can.

@@ -12,7 +12,10 @@ use crate::error::LogError;
 use crate::markers::Marker;
 use crate::recovery::{read_if_present, remove_if_present};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, Offset, PartitionIndex, TopicId, WallMillis};
-use runtime::disk::{DirectoryLock, Disk};
+use runtime::{
+    disk::{DirectoryLock, Disk},
+    mutant,
+};
 use std::io;
 use uuid::Uuid;
 
@@ -170,9 +173,10 @@ impl CleanShutdown {
 ///
 /// # Errors
 /// On an I/O error, after which the directory must not be used.
+#[mutant("crash-in-recovery-is-clean", bytes.is_some() => false)]
 pub async fn take_clean_shutdown(disk: &Disk) -> Result<Option<CleanShutdown>, LogError> {
     let bytes = read_if_present(disk, CLEAN_SHUTDOWN)?;
-    if runtime::mutated!("crash-in-recovery-is-clean", bytes.is_some(), false) {
+    if bytes.is_some() {
         remove_if_present(disk, CLEAN_SHUTDOWN)?;
         disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
     }

@@ -9,6 +9,7 @@ use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition, WallMillis};
 use runtime::{
     disk::{Disk, DiskWork, File},
+    mutant,
     sync::{AsyncMutex, Lock, LockRank, Notify},
     task,
 };
@@ -168,12 +169,9 @@ impl Durability {
     }
 
     /// Fails with `Offline` once a write or an fsync has failed.
+    #[mutant("append-after-failure", self.is_offline() => false)]
     pub fn check_online(&self) -> Result<(), LogError> {
-        if runtime::mutated!("append-after-failure", self.is_offline(), false) {
-            Err(LogError::Offline { directory: self.directory.clone() })
-        } else {
-            Ok(())
-        }
+        if self.is_offline() { Err(LogError::Offline { directory: self.directory.clone() }) } else { Ok(()) }
     }
 
     pub fn is_offline(&self) -> bool {
@@ -454,6 +452,7 @@ impl Durability {
     }
 
     /// Truncates and syncs a file, unless a later truncation has deleted it.
+    #[mutant("truncation-is-not-synced", exists => false)]
     async fn truncate_file(&self, file: &File, length: u64) -> Result<(), LogError> {
         let own = file.clone();
         let truncate = move || if own.len()? > length { own.truncate(length) } else { Ok(()) };
@@ -463,7 +462,7 @@ impl Durability {
             Err(error) if error.is_removed_file() => false,
             Err(error) => return Err(error),
         };
-        if runtime::mutated!("truncation-is-not-synced", exists, false) {
+        if exists {
             file.sync().await.map_err(|error| LogError::io("sync", &self.directory, error))?;
         }
         Ok(())
@@ -472,15 +471,12 @@ impl Durability {
     /// Completes a task that also fsynced the auxiliary files numbered up to `aux_count`. The task fails if a
     /// concurrent one failed: the kernel reports a write error only to the first caller, and the dropped pages may have
     /// been this task's.
+    #[mutant("failed-sync-is-ignored", is_discarded => is_discarded || done.is_err())]
     fn end(&self, running: Option<u64>, aux_count: u64, done: Result<(), LogError>) -> Result<(), LogError> {
         let has_failed = self.failed.load(Ordering::Acquire);
         // Errors on a discarded log are ignored, because its directory may have been renamed.
         let is_discarded = self.is_offline() && !has_failed;
-        let done = if runtime::mutated!("failed-sync-is-ignored", is_discarded, is_discarded || done.is_err()) {
-            Ok(())
-        } else {
-            done
-        };
+        let done = if is_discarded { Ok(()) } else { done };
         let done = if done.is_ok() && has_failed {
             Err(LogError::Offline { directory: self.directory.clone() })
         } else {

@@ -19,6 +19,7 @@ use protocol::{
     record_batch::{BatchHeader, EndTransactionMarker},
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
+use runtime::mutant;
 
 /// The number of batches per producer that are retained for duplicate detection, which is the maximum that a producer
 /// may have in flight (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
@@ -280,6 +281,7 @@ impl PendingState {
     /// Checks the epochs of a marker. Under TV2 the end of a transaction bumps the producer epoch, so a marker in the
     /// epoch of an open transaction is a late copy of the previous one (KIP-1228). Without an open transaction it is a
     /// harmless retry (KAFKA-19999). The last epoch cannot be bumped.
+    #[mutant("late-marker-of-same-epoch", is_late => false)]
     fn check_marker(
         self,
         header: &BatchHeader,
@@ -290,7 +292,7 @@ impl PendingState {
         let producer_epoch = header.producer_epoch;
         let current = self.producer_epoch;
         let is_late = version.bumps_epoch() && self.in_transaction && producer_epoch == current && current.0 < i16::MAX;
-        if producer_epoch < current || runtime::mutated!("late-marker-of-same-epoch", is_late, false) {
+        if producer_epoch < current || is_late {
             return Err(ProducerError::InvalidProducerEpoch { producer_id, producer_epoch, current });
         }
         let coordinator_epoch = marker.coordinator_epoch;
@@ -424,6 +426,8 @@ impl ProducerState {
         Ok(())
     }
 
+    #[mutant("first-sequence-unchecked", !starts_transaction => true)]
+    #[mutant("sequence-does-not-wrap", last.plus(1) => Sequence(last.0.wrapping_add(1)))]
     fn is_in_sequence(&self, version: TransactionVersion, header: &BatchHeader, pending: PendingState) -> bool {
         let got = header.base_sequence;
         if pending.producer_epoch == ProducerEpoch::NONE {
@@ -431,13 +435,10 @@ impl ProducerState {
             // cannot be in a partition that never held a record (KAFKA-15591), nor under TV2, where each transaction
             // starts at sequence 0 and keeps the state while it is open (KAFKA-18202).
             let starts_transaction = version.bumps_epoch() && header.is_transactional();
-            got == Sequence(0)
-                || self.end_offset > Offset::ZERO
-                    && runtime::mutated!("first-sequence-unchecked", !starts_transaction, true)
+            got == Sequence(0) || self.end_offset > Offset::ZERO && !starts_transaction
         } else if header.producer_epoch == pending.producer_epoch {
             let last = pending.last_sequence;
-            pending.unknown
-                || got == runtime::mutated!("sequence-does-not-wrap", last.plus(1), Sequence(last.0.wrapping_add(1)))
+            pending.unknown || got == last.plus(1)
         } else {
             got == Sequence(0)
         }
@@ -477,11 +478,12 @@ impl ProducerState {
         }
     }
 
+    #[mutant("marker-keeps-timestamp", header.max_timestamp => entry.last_timestamp)]
     fn apply_marker(&mut self, header: &BatchHeader, marker: EndTransactionMarker) -> Option<AbortedTransaction> {
         let entry = self.producers.entry(header.producer_id).or_insert(ProducerEntry::NEW);
         entry.update_epoch(header.producer_epoch);
         entry.coordinator_epoch = marker.coordinator_epoch;
-        entry.last_timestamp = runtime::mutated!("marker-keeps-timestamp", header.max_timestamp, entry.last_timestamp);
+        entry.last_timestamp = header.max_timestamp;
         let first_offset = entry.transaction_first_offset.take()?;
         let last_offset = header.last_offset();
         self.ongoing.remove(&first_offset);

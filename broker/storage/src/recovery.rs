@@ -42,7 +42,10 @@ use collections::SortedSet;
 use partition_metadata::PARTITION_METADATA;
 use protocol::ids::{Offset, PartitionIndex, ProducerId, TopicId, TopicPartition, WallMillis};
 use protocol::internal::CompactionState;
-use runtime::disk::{Disk, DiskWork, File, OpenMode};
+use runtime::{
+    disk::{Disk, DiskWork, File, OpenMode},
+    mutant,
+};
 use std::{
     io, mem,
     sync::{Arc, atomic::AtomicU64},
@@ -514,16 +517,12 @@ impl LogLoader {
     }
 
     /// Opens the active segment after a clean shutdown, unless its files are inconsistent with one.
+    #[mutant("last-batch-is-trusted", self.snapshots.last() == Some(&segment.end_offset) => true)]
     fn open_last_cleanly(&mut self, base: Offset) -> Result<(), LogError> {
         let mut segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
         // The end offset comes from a header that is not verified. A clean shutdown leaves a producer snapshot there.
         let opened = segment.open_indexes(&self.disk, None, self.gaps)?
-            && (segment.size == 0 && self.synced_end() <= base
-                || runtime::mutated!(
-                    "last-batch-is-trusted",
-                    self.snapshots.last() == Some(&segment.end_offset),
-                    true
-                ));
+            && (segment.size == 0 && self.synced_end() <= base || self.snapshots.last() == Some(&segment.end_offset));
         if opened {
             self.open_transaction_index(&mut segment)?;
             segment.load_transaction_index()?;

@@ -7,6 +7,7 @@
 
 use crate::config::LogConfig;
 use protocol::ids::{Offset, WallMillis};
+use runtime::mutant;
 
 /// The properties of a segment that retention depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +25,7 @@ pub(crate) struct RetentionCandidate {
 ///
 /// A segment is deleted if its largest timestamp is older than `retention.ms`, or if the log still holds at least
 /// `retention.bytes` without it. Nothing is deleted unless `cleanup.policy` includes `delete`.
+#[mutant("retention-past-hw", expired.min(segments.iter().take_while(committed).count()) => expired)]
 pub(crate) fn deletable_count(
     segments: &[RetentionCandidate],
     config: &LogConfig,
@@ -32,7 +34,7 @@ pub(crate) fn deletable_count(
 ) -> usize {
     let committed = |segment: &&RetentionCandidate| segment.end_offset <= high_watermark;
     let expired = beyond_retention(segments, config, now);
-    runtime::mutated!("retention-past-hw", expired.min(segments.iter().take_while(committed).count()), expired)
+    expired.min(segments.iter().take_while(committed).count())
 }
 
 /// Like [`deletable_count`], but ignores the high watermark.

@@ -22,7 +22,10 @@ use protocol::{
     ids::{Offset, WallMillis},
     record_batch::{BatchHeader, check_crc},
 };
-use runtime::disk::{Disk, File, OpenMode};
+use runtime::{
+    disk::{Disk, File, OpenMode},
+    mutant,
+};
 use std::{collections::VecDeque, sync::Arc};
 
 /// The suffixes of a segment's index files, in the order in which they are renamed and deleted. The offset index comes
@@ -158,15 +161,16 @@ impl Segment {
 
     /// Returns the largest record timestamp, or the file's modification time if the records have none
     /// (`LogSegment.largestTimestamp`).
+    #[mutant(
+        "segment-ages-from-first-batch",
+        self.largest.timestamp => self.first_timestamp.unwrap_or(self.largest.timestamp),
+        3 of 3
+    )]
     pub fn largest_timestamp(&self) -> WallMillis {
         match self.largest.timestamp {
             // Log recovery could not read all timestamps, and retention must not delete those records early.
             _ if !self.damage.is_empty() => self.largest.timestamp.max(self.created),
-            WallMillis(0..) => runtime::mutated!(
-                "segment-ages-from-first-batch",
-                self.largest.timestamp,
-                self.first_timestamp.unwrap_or(self.largest.timestamp)
-            ),
+            WallMillis(0..) => self.largest.timestamp,
             _ => self.file.modified().map_or(self.created, WallMillis),
         }
     }
@@ -444,6 +448,10 @@ impl Segment {
     /// Recomputes the largest timestamp and the gap index's last batch. Retention deletes by that timestamp, so unless
     /// the log confirms the last time index entry, all batches from that entry on are scanned. A corrupt entry
     /// counts as none.
+    #[mutant(
+        "truncation-keeps-max-timestamp",
+        largest => if self.largest.timestamp > largest.timestamp { self.largest } else { largest }
+    )]
     fn recompute_largest(&mut self) -> Result<(), LogError> {
         let indexed = self.time_index.last().map_err(|error| LogError::io("read", self.path("timeindex"), error))?;
         let indexed = indexed.filter(|last| !self.contradicts(*last).unwrap_or(false));
@@ -456,11 +464,7 @@ impl Segment {
                 confirmed => confirmed?,
             };
         let largest = if is_confirmed { indexed } else { self.scan_for_largest(indexed, from)? };
-        self.largest = runtime::mutated!(
-            "truncation-keeps-max-timestamp",
-            largest,
-            if self.largest.timestamp > largest.timestamp { self.largest } else { largest }
-        );
+        self.largest = largest;
         Ok(())
     }
 

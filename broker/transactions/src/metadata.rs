@@ -13,7 +13,7 @@
 //! It gets a new producer id instead.
 
 use crate::record::TransactionPartitions;
-use instrumentation::{mutated, sometimes};
+use instrumentation::{mutant, sometimes};
 use protocol::{
     ids::{ProducerEpoch, ProducerId, WallMillis},
     transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion},
@@ -180,13 +180,17 @@ impl TransactionMetadata {
 
     /// Aborts the open transaction with one epoch bump, whichever protocol the producer uses: partitions that have the
     /// marker then reject its batches. Only `last_producer` may continue with the transactional id.
-    pub(crate) fn fence(&self, last_producer: Option<ProducerIdAndEpoch>, now: WallMillis) -> Self {
-        let aborted =
-            mutated!("fencing-bumps-twice", self.prepare(TransactionResult::Abort, TransactionVersion::V2, now), {
+    #[mutant(
+        "fencing-bumps-twice",
+        self.prepare(TransactionResult::Abort, TransactionVersion::V2, now)
+            => {
                 let mut aborted = self.prepare(TransactionResult::Abort, TransactionVersion::V2, now);
                 aborted.producer.epoch = ProducerEpoch(aborted.producer.epoch.0.wrapping_add(1));
                 aborted
-            });
+            }
+    )]
+    pub(crate) fn fence(&self, last_producer: Option<ProducerIdAndEpoch>, now: WallMillis) -> Self {
+        let aborted = self.prepare(TransactionResult::Abort, TransactionVersion::V2, now);
         sometimes!(self.is_exhausted(), "coordinator aborts a transaction in the last producer epoch");
         Self { last_producer, ..aborted }
     }

@@ -9,7 +9,7 @@ use crate::{
 };
 use bytes::{BufMut, Bytes};
 use collections::{SortedMap, SortedSet};
-use instrumentation::mutated;
+use instrumentation::mutant;
 use protocol::{
     coordinator::wire::{RecordReader, RecordWriter},
     ids::{PartitionIndex, ProducerEpoch, ProducerId, WallMillis},
@@ -122,13 +122,14 @@ fn encode_value(metadata: &TransactionMetadata) -> Bytes {
 }
 
 /// Writes the tagged fields of a value, without those that have their default.
+#[mutant("next-producer-id-not-written", metadata.next_producer_id => None)]
 fn write_tagged_fields(writer: &mut RecordWriter, metadata: &TransactionMetadata) {
     let TransactionMetadata { producer, last_producer, version, .. } = *metadata;
     let previous_id = match last_producer {
         Some(last) if last.id != producer.id => Some(last.id.0.to_be_bytes()),
         _ => None,
     };
-    let next_producer_id = mutated!("next-producer-id-not-written", metadata.next_producer_id, None);
+    let next_producer_id = metadata.next_producer_id;
     let next_id = next_producer_id.map(|id| id.0.to_be_bytes());
     let version = if version == TransactionVersion::V0 { None } else { Some(version.level().to_be_bytes()) };
     let last_epoch = last_producer.map(|last| last.epoch.0.to_be_bytes());

@@ -23,7 +23,7 @@ use crate::{
     record::{TransactionRecord, TransactionalId},
 };
 use collections::{SortedMap, SortedSet};
-use instrumentation::{reachable, sometimes};
+use instrumentation::{mutant, reachable, sometimes};
 use protocol::{
     coordinator::CoordinatorTime, error_code::ErrorCode, ids::MonotonicMillis, transaction::ProducerIdAndEpoch,
 };
@@ -151,16 +151,16 @@ impl TransactionShard {
     }
 
     /// Applies a record that is in the log.
+    #[mutant(
+        "added-partition-restarts-timeout",
+        previous.deadline => self.period_ms(&metadata).map(|period| now.plus(period))
+    )]
     pub fn apply(&mut self, record: &TransactionRecord, now: MonotonicMillis) {
         let previous = self.remove(&record.id);
         let Some(metadata) = record.metadata.clone() else { return };
         let is_open = |metadata: &TransactionMetadata| metadata.state == TransactionState::Ongoing;
         let deadline = match previous {
-            Some(previous) if is_open(&previous.metadata) && is_open(&metadata) => instrumentation::mutated!(
-                "added-partition-restarts-timeout",
-                previous.deadline,
-                self.period_ms(&metadata).map(|period| now.plus(period))
-            ),
+            Some(previous) if is_open(&previous.metadata) && is_open(&metadata) => previous.deadline,
             _ => self.period_ms(&metadata).map(|period| now.plus(period)),
         };
         self.insert(record.id.clone(), Entry { metadata, deadline });
@@ -231,12 +231,13 @@ impl TransactionShard {
     }
 
     /// Returns how long a transactional id may stay in its state.
+    #[mutant("id-expires-with-timeout", self.config.id_expiration_ms => metadata.timeout_ms)]
     fn period_ms(&self, metadata: &TransactionMetadata) -> Option<u64> {
         let period_ms = match metadata.state {
             TransactionState::Ongoing => metadata.timeout_ms,
             TransactionState::PrepareCommit | TransactionState::PrepareAbort => return None,
             TransactionState::Empty | TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
-                instrumentation::mutated!("id-expires-with-timeout", self.config.id_expiration_ms, metadata.timeout_ms)
+                self.config.id_expiration_ms
             }
         };
         Some(u64::try_from(period_ms).unwrap_or(0))

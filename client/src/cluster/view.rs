@@ -11,6 +11,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{MetadataResponse, WireBrokerId};
+use runtime::mutant;
 use std::sync::Arc;
 
 /// A topic's id changes when the Metadata responses with another id outnumber the rest by this margin. Each refresh
@@ -234,6 +235,7 @@ impl ClusterView {
     }
 
     /// Counts a response with `received` for a topic whose id is `known`. Returns whether `received` is now its id.
+    #[mutant("one-response-changes-topic-id", TOPIC_ID_MARGIN => VOTE, in margin >= TOPIC_ID_MARGIN)]
     fn vote(&mut self, name: &Arc<str>, known: TopicId, received: TopicId) -> bool {
         let weight = if received == known && self.rejected.remove(name) { VOTE / 2 } else { VOTE };
         let (other, margin) = match self.disputed.remove(name) {
@@ -247,7 +249,7 @@ impl ClusterView {
         } else {
             self.rejected.remove(name);
         }
-        received == known || margin >= runtime::mutated!("one-response-changes-topic-id", TOPIC_ID_MARGIN, VOTE)
+        received == known || margin >= TOPIC_ID_MARGIN
     }
 
     /// Records that a broker returned `UNKNOWN_TOPIC_ID` for `topic_id`, if that is still the topic's id.

@@ -17,6 +17,7 @@ use collections::{SortedMap, SortedSet};
 use partition_state::{PartitionState, State};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicId};
+use runtime::mutant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -348,17 +349,11 @@ impl SubscriptionState {
 
     /// Returns the offsets to commit: the position of every partition that has one, or had one before the offset reset
     /// that is in progress.
+    #[mutant("commits-ahead", position => FetchPosition { offset: position.offset.plus(1), ..position })]
     pub fn consumed(&self) -> impl Iterator<Item = (&PartitionName, FetchPosition)> {
         self.partitions.iter().filter_map(move |(tp, tracked)| {
             let position = self.position(tp).or(tracked.rejected)?;
-            Some((
-                tp,
-                runtime::mutated!(
-                    "commits-ahead",
-                    position,
-                    FetchPosition { offset: position.offset.plus(1), ..position }
-                ),
-            ))
+            Some((tp, position))
         })
     }
 

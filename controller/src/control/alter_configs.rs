@@ -25,6 +25,7 @@ use protocol::messages::{
     incremental_alter_configs_response,
 };
 use protocol::topic_name;
+use runtime::mutant;
 
 /// The resource types of the wire protocol (`ConfigResource.Type`).
 const TOPIC: i8 = 2;
@@ -358,10 +359,11 @@ fn check_value_size(value: String) -> Result<String, ApiError> {
 /// Sets the cluster-wide `min.insync.replicas` of a new cluster to this controller's value. A leader that used a lower
 /// value than the controllers could acknowledge records that no other replica has, and then be replaced
 /// (`ConfigurationControlManager.maybeGenerateElrSafetyRecords`).
+#[mutant("uneven-min-isr", image.configs.get(&all, MIN_INSYNC_REPLICAS).is_none() => false)]
 pub(super) fn set_cluster_min_isr(draft: &mut MetadataDraft<'_>) {
     let image = draft.image();
     let all = ConfigResource::Broker(None);
-    if runtime::mutated!("uneven-min-isr", image.configs.get(&all, MIN_INSYNC_REPLICAS).is_none(), false) {
+    if image.configs.get(&all, MIN_INSYNC_REPLICAS).is_none() {
         let own =
             broker_value(&ConfigLayers::for_broker(image, draft.properties(), None), broker_keys::MIN_INSYNC_REPLICAS);
         let value = Some(own.to_string());
@@ -390,14 +392,13 @@ fn check_min_insync_replicas(
     }
 }
 
+#[mutant("registered-broker-takes-no-config", image.broker(*id).is_none() => true)]
 fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), ApiError> {
     match resource {
         ConfigResource::Topic(name) if image.topic_by_name(name).is_none() => {
             Err((ErrorCode::UnknownTopicOrPartition, format!("The topic '{name}' does not exist.")))
         }
-        ConfigResource::Broker(Some(id))
-            if runtime::mutated!("registered-broker-takes-no-config", image.broker(*id).is_none(), true) =>
-        {
+        ConfigResource::Broker(Some(id)) if image.broker(*id).is_none() => {
             Err((ErrorCode::BrokerIdNotRegistered, format!("No broker with id {id} found.")))
         }
         ConfigResource::Topic(_)
@@ -409,6 +410,7 @@ fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), ApiError
 
 /// Writes a record for each config that differs. The affected ELRs are cleared *before* the record that lowers
 /// `min.insync.replicas`.
+#[mutant("elr-outlives-min-isr", changes(MIN_INSYNC_REPLICAS) => false)]
 fn record(
     draft: &mut MetadataDraft<'_>,
     resource: &ConfigResource,
@@ -421,7 +423,7 @@ fn record(
         .map(|name| Record::Config { resource: resource.clone(), name: name.clone(), value: after.get(name).cloned() })
         .collect();
     let changes = |key: &str| records.iter().any(|record| matches!(record, Record::Config { name, .. } if name == key));
-    if runtime::mutated!("elr-outlives-min-isr", changes(MIN_INSYNC_REPLICAS), false) {
+    if changes(MIN_INSYNC_REPLICAS) {
         partitions::update_elrs_before(draft, resource, &records);
     }
     for record in records {

@@ -37,6 +37,7 @@ use protocol::internal::{CleanShutdownProof, MetadataCheckpoint};
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
+use runtime::mutant;
 
 /// Returns the finalized level of a feature. The default is 1 for `metadata.version` and 0 for all other features.
 fn level_or_default(image: &Image, feature: &str) -> i16 {
@@ -187,6 +188,9 @@ fn features(image: &Image, request: &BrokerRegistrationRequest) -> Result<Sorted
 /// Writes a validated registration. For a new incarnation, the same batch removes the broker from all ISRs. It also
 /// removes the broker from all ELRs, unless the request proves a clean shutdown with the previous broker epoch from the
 /// clean shutdown file (KIP-966).
+#[mutant("trusted-backup", &lost => &None)]
+#[mutant("last-replica-standing", proof.is_some() => true, 2 of 2)]
+#[mutant("clean-restart-leaves-elr", trusted => false, 1 of 2)]
 fn write_registration(
     draft: &mut MetadataDraft<'_>,
     request: &BrokerRegistrationRequest,
@@ -211,7 +215,7 @@ fn write_registration(
     };
     let lost =
         MetadataCheckpoint::from_request(request).filter(|checkpoint| is_metadata_lost(draft.image(), checkpoint));
-    if let Some(checkpoint) = runtime::mutated!("trusted-backup", &lost, &None) {
+    if let Some(checkpoint) = &lost {
         recover_from_restore(draft, broker_id, checkpoint);
     }
     if let Some(before) = same {
@@ -230,8 +234,8 @@ fn write_registration(
     let restart = restart_kind(&directories_before, &directories, proof.is_some());
     draft.report(ClusterChange::Registered(broker_id, is_restart.then_some(restart)));
     draft.set_cause(ChangeCause::Restarted(broker_id));
-    let trusted = runtime::mutated!("last-replica-standing", proof.is_some(), true);
-    let trusted = runtime::mutated!("clean-restart-leaves-elr", trusted, false);
+    let trusted = proof.is_some();
+    let trusted = trusted;
     remove_broker(draft, broker_id, if trusted { RemovalKind::Clean } else { RemovalKind::Unclean });
     draft.set_cause(ChangeCause::LogDamaged(broker_id));
     remove_corrupt(draft, broker_id, &proof.map(|proof| proof.corrupt_logs).unwrap_or_default());
@@ -445,6 +449,7 @@ fn begin_controlled_shutdown(draft: &mut MetadataDraft<'_>, broker_id: BrokerId)
 /// Removes a registration. Returns BROKER_ID_NOT_REGISTERED (102) if there is none. Unlike Kafka, returns
 /// INVALID_REQUEST (42) while the broker is running: it would be removed from every ISR and ELR, and then register
 /// again.
+#[mutant("unregisters-running-broker", !broker.fenced || sessions.heartbeat_age_ms(broker_id, now).is_some() => false)]
 pub(super) fn unregister(
     draft: &mut MetadataDraft<'_>,
     sessions: &BrokerSessions,
@@ -452,11 +457,7 @@ pub(super) fn unregister(
     now: MonotonicMillis,
 ) -> ErrorCode {
     let Some(broker) = draft.image().broker(broker_id).cloned() else { return ErrorCode::BrokerIdNotRegistered };
-    if runtime::mutated!(
-        "unregisters-running-broker",
-        !broker.fenced || sessions.heartbeat_age_ms(broker_id, now).is_some(),
-        false
-    ) {
+    if !broker.fenced || sessions.heartbeat_age_ms(broker_id, now).is_some() {
         return ErrorCode::InvalidRequest;
     }
     draft.report(ClusterChange::Unregistered(broker_id));

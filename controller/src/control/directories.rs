@@ -22,6 +22,7 @@ use protocol::messages::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
     assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData},
 };
+use runtime::mutant;
 use uuid::Uuid;
 
 /// The number of replicas in each log directory.
@@ -70,11 +71,12 @@ pub(super) fn set_cordoned(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, r
 
 /// If one of a broker's previous directories is missing, assigns the broker's unassigned replicas to that directory,
 /// because they may have been in it. They stay offline until the broker reports their directory.
+#[mutant("missing-log-is-clean", missing => None, 1 of 2)]
 pub(super) fn mark_unassigned_offline(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, before: &[DirectoryId]) {
     let image = draft.image().clone();
     let has = |directory: &DirectoryId| image.broker(broker_id).is_some_and(|now| now.directories.contains(directory));
     let missing = before.iter().copied().find(|directory| !has(directory));
-    let Some(missing) = runtime::mutated!("missing-log-is-clean", missing, None) else { return };
+    let Some(missing) = missing else { return };
     for (tp, state) in image.partitions() {
         if state.replicas.contains(&broker_id) && state.directory_of(broker_id) == DirectoryId::ZERO {
             let TopicPartition { topic_id, partition } = tp;
@@ -114,6 +116,7 @@ pub(super) fn assign(
     AssignReplicasToDirsResponse::default().with_directories(results)
 }
 
+#[mutant("replaced-disk-is-trusted", before.is_assigned() && !image.is_online(state, broker_id) => false)]
 fn assign_one(
     draft: &mut MetadataDraft<'_>,
     broker_id: BrokerId,
@@ -144,11 +147,7 @@ fn assign_one(
     if before == directory {
         return Ok(());
     }
-    let is_new = runtime::mutated!(
-        "replaced-disk-is-trusted",
-        before.is_assigned() && !image.is_online(state, broker_id),
-        false
-    );
+    let is_new = before.is_assigned() && !image.is_online(state, broker_id);
     draft.push(Record::ReplicaDirectory { topic_id, partition, broker_id, directory });
     if is_new {
         runtime::reachable!("controller: a replica is recreated in another log directory");

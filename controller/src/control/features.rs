@@ -16,6 +16,7 @@ use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
 use protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use protocol::security::ClusterSecret;
+use runtime::mutant;
 
 /// The upgrade types of the wire protocol (`FeatureUpdate.UpgradeType`).
 const UPGRADE: i8 = 1;
@@ -88,6 +89,8 @@ pub(super) fn update(
     UpdateFeaturesResponse::default().with_error_message(None).with_results(results)
 }
 
+#[mutant("finalize-before-upgrade", !own.contains(level) => false)]
+#[mutant("finalize-before-upgrade", (min..=max).contains(&level) => true)]
 fn update_one(
     draft: &mut MetadataDraft<'_>,
     update: &FeatureUpdateKey,
@@ -111,7 +114,7 @@ fn update_one(
     }
     let own = supported_features(supported_metadata_versions(draft.properties()));
     match own.iter().find(|feature| feature.name == name).map(|own| FeatureRange { min: own.min, max: own.max }) {
-        Some(own) if runtime::mutated!("finalize-before-upgrade", !own.contains(level), false) => {
+        Some(own) if !own.contains(level) => {
             let node_id = draft.properties().node_id();
             let controller = node_id.map_or("The controller".to_owned(), |id| format!("Controller {id}"));
             return reject(&format!("{controller} only supports versions {own}"));
@@ -122,7 +125,7 @@ fn update_one(
     for (id, broker) in draft.image().brokers() {
         let range = broker.features.get(name).map_or((0, 0), |range| (range.min, range.max));
         match range {
-            (min, max) if runtime::mutated!("finalize-before-upgrade", (min..=max).contains(&level), true) => {}
+            (min, max) if (min..=max).contains(&level) => {}
             (_, 0) => return reject(&format!("Broker {id} does not support this feature.")),
             (min, max) => return reject(&format!("Broker {id} only supports versions {min}-{max}")),
         }
@@ -149,6 +152,7 @@ fn update_one(
 }
 
 /// Returns why another controller rules out a new level of a feature, if it does.
+#[mutant("finalize-before-upgrade", !range.contains(level) => false)]
 fn objection(id: BrokerId, features: Option<ControllerFeatures>, name: &str, level: i16) -> Option<String> {
     let range = match (name, features) {
         (METADATA_VERSION | KRAFT_VERSION, None) => {
@@ -159,8 +163,7 @@ fn objection(id: BrokerId, features: Option<ControllerFeatures>, name: &str, lev
         // A controller of any build can store the level of another feature.
         _ => return None,
     };
-    runtime::mutated!("finalize-before-upgrade", !range.contains(level), false)
-        .then(|| format!("Controller {id} only supports versions {range}"))
+    (!range.contains(level)).then(|| format!("Controller {id} only supports versions {range}"))
 }
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ use metadata::config::ElectionConfig;
 use metadata::image::{Image, PartitionImage};
 use metadata::record::{ConfigResource, LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
+use runtime::mutant;
 
 /// Computes the next state of a partition from a target ISR and assignment.
 struct ChangeBuilder<'a> {
@@ -74,6 +75,7 @@ impl<'a> ChangeBuilder<'a> {
     }
 
     /// Returns the new state with its derived ELR and leaders, and the old epochs (`PartitionChangeBuilder.build`).
+    #[mutant("last-known-elr-stays", Vec::new() => self.state.last_known_elr.clone())]
     fn build(mut self) -> PartitionImage {
         self.complete_reassignment();
         let mut elr = self.eligible();
@@ -107,9 +109,7 @@ impl<'a> ChangeBuilder<'a> {
         let last_known_elr = match elected {
             _ if !self.config.compares_logs => self.last_known_leader(leader),
             // The election has given up whatever only the other replicas have.
-            ElectionResult::Unclean(_) if !self.has_compared_members => {
-                runtime::mutated!("last-known-elr-stays", Vec::new(), self.state.last_known_elr.clone())
-            }
+            ElectionResult::Unclean(_) if !self.has_compared_members => Vec::new(),
             _ => self.last_known_elr(&elr),
         };
         runtime::mark!(
@@ -134,6 +134,10 @@ impl<'a> ChangeBuilder<'a> {
     }
 
     /// Completes a reassignment once all target replicas are in the ISR (`PartitionReassignmentReplicas`, KAFKA-15665).
+    #[mutant(
+        "move-ends-early",
+        complete => complete || target.iter().any(in_sync) && self.adding_replicas.iter().all(in_sync)
+    )]
     fn complete_reassignment(&mut self) {
         if self.adding_replicas.is_empty() && self.removing_replicas.is_empty() {
             return;
@@ -143,11 +147,7 @@ impl<'a> ChangeBuilder<'a> {
             self.replicas.iter().copied().filter(|replica| !removing.contains(replica)).collect();
         let in_sync = |replica: &BrokerId| self.isr.contains(replica);
         let complete = !target.is_empty() && target.iter().all(in_sync);
-        if !runtime::mutated!(
-            "move-ends-early",
-            complete,
-            complete || target.iter().any(in_sync) && self.adding_replicas.iter().all(in_sync)
-        ) {
+        if !complete {
             return;
         }
         runtime::reachable!("controller: a reassignment completes");
@@ -188,6 +188,7 @@ impl<'a> ChangeBuilder<'a> {
 /// Returns the record that changes `old` into `new`, if they differ. Setting the leader field bumps the leader epoch,
 /// so it is set only if the leader changes, or if a replica is removed and the leader's view of it must be invalidated
 /// (`PartitionChangeBuilder.triggerLeaderEpochBumpForReplicaReassignmentIfNeeded`).
+#[mutant("removal-keeps-leader-epoch", left => false, 1 of 2)]
 fn change_record(tp: TopicPartition, old: &PartitionImage, new: &PartitionImage) -> Option<Record> {
     fn changed<T: PartialEq + Clone>(old: &T, new: &T) -> Option<T> {
         (old != new).then(|| new.clone())
@@ -196,7 +197,7 @@ fn change_record(tp: TopicPartition, old: &PartitionImage, new: &PartitionImage)
     let elr = changed(&old.elr, &new.elr);
     let last_known_elr = changed(&old.last_known_elr, &new.last_known_elr);
     let left = old.replicas.iter().any(|replica| !new.replicas.contains(replica));
-    let left = runtime::mutated!("removal-keeps-leader-epoch", left, false);
+    let left = left;
     let leader = changed(&old.leader, &new.leader).or(left.then_some(new.leader));
     let leader_recovery_state = changed(&old.leader_recovery_state, &new.leader_recovery_state);
     let replicas = changed(&old.replicas, &new.replicas);
@@ -297,8 +298,9 @@ pub(super) fn remove_offline_replicas(draft: &mut MetadataDraft<'_>, broker_id: 
 }
 
 /// Returns whether a replica is active and online, so it may lead (`ReplicationControlManager.isAcceptableLeader`).
+#[mutant("leader-in-failed-directory", image.is_online(state, replica) => true)]
 fn is_electable(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
-    let is_online = runtime::mutated!("leader-in-failed-directory", image.is_online(state, replica), true);
+    let is_online = image.is_online(state, replica);
     image.is_active(replica) && is_online
 }
 

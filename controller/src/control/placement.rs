@@ -8,6 +8,7 @@
 use collections::SortedMap;
 use metadata::image::Image;
 use protocol::ids::BrokerId;
+use runtime::mutant;
 
 /// A broker that can receive new replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,10 +45,9 @@ pub(super) enum PlacementError {
 /// Returns the brokers that are neither cordoned nor in controlled shutdown (`BrokerHeartbeatManager.usableBrokers`).
 /// The latter ends when the broker is fenced (`BrokerHeartbeatManager.touch`), although its registration keeps the flag.
 /// A topic can therefore have a replica on a stopped broker, as on a crashed one.
+#[mutant("stopped-broker-gets-no-replica", broker.fenced => false, in !broker.controlled_shutdown || broker.fenced)]
 pub(super) fn usable_brokers(image: &Image) -> Vec<UsableBroker> {
-    let staying = image.brokers().filter(|(_, broker)| {
-        !broker.controlled_shutdown || runtime::mutated!("stopped-broker-gets-no-replica", broker.fenced, false)
-    });
+    let staying = image.brokers().filter(|(_, broker)| !broker.controlled_shutdown || broker.fenced);
     runtime::mark!(
         image.brokers().any(|(_, broker)| broker.is_cordoned()),
         "controller: placement leaves out a cordoned broker"

@@ -19,6 +19,7 @@ use metadata::image::Image;
 use protocol::ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset, MonotonicMillis};
 use protocol::internal::MetadataCheckpoint;
 use protocol::messages::BrokerHeartbeatRequest;
+use runtime::mutant;
 
 /// The delay between two probes of a broker, in milliseconds.
 pub const PROBE_INTERVAL_MS: u64 = 100;
@@ -283,10 +284,9 @@ impl BrokerSessions {
 
     /// Returns whether the broker registered with an earlier controller, and has not yet reported a metadata position that
     /// this one has. It may then know of records that a restore has lost.
+    #[mutant("shrink-precedes-report-of-restore", session.may_be_ahead => false)]
     pub fn may_have_newer_metadata(&self, broker_id: BrokerId) -> bool {
-        self.by_broker
-            .get(&broker_id)
-            .is_some_and(|session| runtime::mutated!("shrink-precedes-report-of-restore", session.may_be_ahead, false))
+        self.by_broker.get(&broker_id).is_some_and(|session| session.may_be_ahead)
     }
 
     /// Returns whether every active broker has reported that it applied the record at `offset`

@@ -18,6 +18,7 @@ use super::{
     types::LogId,
 };
 use collections::{SortedMap, SortedSet};
+use instrumentation::mutant;
 use metadata::{image::MetadataHistory, record::FeatureRange};
 use protocol::ids::{BrokerId, DirectoryId, TermId};
 use serde::{Deserialize, Serialize};
@@ -199,6 +200,7 @@ pub fn newest_members<'a>(own: &'a VoterStatus, others: &'a SortedMap<BrokerId, 
 
 /// The voters must have the same `controller.quorum.voters`, or the same `--initial-controllers`. Of founders that meet
 /// with different lists, such as with `--standalone` twice, the one with the lowest id prevails and the others observe.
+#[mutant("silent-voter-consents", other.is_some_and(agrees) => other.is_none_or(agrees))]
 fn admit_to_new(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> AdmissionDecision {
     if own.is_dynamic() && own.initial_voters().is_none() {
         return AdmissionDecision::WaitFor(VoterSet::default());
@@ -206,7 +208,7 @@ fn admit_to_new(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) ->
     let agrees = |other: &VoterStatus| other.voters == own.voters && other.initial_voters() == own.initial_voters();
     let consents = |id: &BrokerId| {
         let other = others.get(id);
-        instrumentation::mutated!("silent-voter-consents", other.is_some_and(agrees), other.is_none_or(agrees))
+        other.is_some_and(agrees)
     };
     let founders = others.range(..own.node_id).filter(|(_, other)| other.initial_voters().is_some());
     let asked = own.voters.0.iter().chain(founders.map(|(id, _)| id));

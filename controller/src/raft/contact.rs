@@ -8,6 +8,7 @@ use openraft::{
     raft::{AppendEntriesRequest, StreamAppendResult},
 };
 use runtime::{
+    mutant,
     sync::{Lock, LockRank},
     time::{self, Instant},
 };
@@ -65,6 +66,7 @@ impl Raft {
     ///
     /// openraft's `quorum_loss_probe_interval` silences a leader after one election timeout without acknowledgements,
     /// even if the voters are only slow. This waits for the quorum timeout, and then asks whether they are there.
+    #[mutant("re-elected-leader-is-silent", !is_cut_off => false)]
     pub(super) async fn withhold_heartbeats(&self) -> Result<(), BackgroundError> {
         let mut was_cut_off = false;
         loop {
@@ -72,11 +74,7 @@ impl Raft {
             let is_elected = self.raft.server_metrics().borrow().state == ServerState::Leader;
             let is_cut_off = is_elected && !self.leadership().current().is_leader && !self.reaches_majority(0).await;
             if std::mem::replace(&mut was_cut_off, is_cut_off) != is_cut_off {
-                self.raft.runtime_config().heartbeat(runtime::mutated!(
-                    "re-elected-leader-is-silent",
-                    !is_cut_off,
-                    false
-                ));
+                self.raft.runtime_config().heartbeat(!is_cut_off);
             }
         }
     }

@@ -10,6 +10,7 @@ use super::log_store::frames;
 use protocol::ids::{DirectoryId, TermId};
 use runtime::{
     disk::Disk,
+    mutant,
     sync::{AsyncMutex, watch},
 };
 use serde::{Deserialize, Serialize};
@@ -41,10 +42,11 @@ impl IdentityFile {
     ///
     /// # Errors
     /// If the read fails.
+    #[mutant("lost-log-founds-again", Some(bytes?) => None::<Vec<u8>>)]
     pub fn open(disk: &Disk, directory_id: DirectoryId) -> io::Result<Self> {
         let bytes = match disk.read(IDENTITY_FILE) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            bytes => runtime::mutated!("lost-log-founds-again", Some(bytes?), None::<Vec<u8>>),
+            bytes => Some(bytes?),
         };
         let decode = |bytes: &[u8]| postcard::from_bytes(frames::scan(bytes).payloads.first()?).ok();
         let contents = watch::channel(bytes.as_deref().and_then(decode)).0;

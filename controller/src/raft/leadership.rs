@@ -11,6 +11,7 @@ use super::types::RaftTypes;
 use openraft::{RaftMetrics, ServerState, metrics::RaftServerMetrics, vote::RaftLeaderId};
 use protocol::ids::BrokerId;
 use runtime::{
+    mutant,
     sync::watch,
     time::{self, Instant},
 };
@@ -88,6 +89,7 @@ impl LeadershipWatch {
     }
 
     /// Reads the clock each time, so that a process that was paused does not lead until its timers have fired.
+    #[mutant("deposed-controller-holds-brokers", is_leader || *leader != server.id => true)]
     fn read(&mut self) -> (Leadership, NextChange) {
         let (acked_vote, acked_at, applied) = {
             let metrics = self.metrics.borrow_and_update();
@@ -105,9 +107,7 @@ impl LeadershipWatch {
         } else {
             (expiry.is_some(), expiry.map_or(NextChange::Acknowledgement, NextChange::Expiry))
         };
-        let leader = server.current_leader.filter(|leader| {
-            runtime::mutated!("deposed-controller-holds-brokers", is_leader || *leader != server.id, true)
-        });
+        let leader = server.current_leader.filter(|leader| is_leader || *leader != server.id);
         (Leadership { term: server.vote.leader_id.term(), leader, is_leader }, next)
     }
 }

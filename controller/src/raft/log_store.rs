@@ -25,6 +25,7 @@ use openraft::{
 };
 use runtime::{
     disk::Disk,
+    mutant,
     observe::emit,
     rand,
     sync::{Lock, LockGuard, LockRank, oneshot},
@@ -320,12 +321,10 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         self.write_durably(Some(LogFrame::Truncated(after))).await
     }
 
+    #[mutant("purged-metadata-segments-stay", up_to.index => 0)]
     async fn purge(&mut self, up_to: LogId) -> io::Result<()> {
         self.write_durably(Some(LogFrame::Purged(up_to))).await?;
-        let purged = SealedSegment::take_purged(
-            &mut self.0.state.lock().sealed,
-            runtime::mutated!("purged-metadata-segments-stay", up_to.index, 0),
-        );
+        let purged = SealedSegment::take_purged(&mut self.0.state.lock().sealed, up_to.index);
         self.0.directory.remove(purged).await
     }
 }

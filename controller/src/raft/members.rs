@@ -16,6 +16,7 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, DirectoryId},
 };
+use runtime::mutant;
 use serde::{Deserialize, Serialize};
 use socket_server::address::is_loopback;
 use std::fmt;
@@ -198,9 +199,10 @@ impl Members {
     }
 
     /// Returns the member that has the node id of `key`, but another directory.
+    #[mutant("voter-replaced-in-place", other => None, 2 of 2)]
     pub fn predecessor_of(&self, key: ReplicaKey) -> Option<ReplicaKey> {
         let other = self.key_of(key.id).filter(|other| *other != key);
-        runtime::mutated!("voter-replaced-in-place", other, None)
+        other
     }
 
     /// Adds an observer, or changes the address of a member (`UpdateVoterHandler`).
@@ -240,11 +242,10 @@ impl Members {
     ///
     /// # Errors
     /// One has.
+    #[mutant("voter-is-added-twice", Err(VoterChangeError::Duplicate(key)) => Ok(()))]
     pub fn check_new_voter(&self, key: ReplicaKey) -> Result<(), VoterChangeError> {
         match self.voter_keys().find(|voter| voter.id == key.id) {
-            Some(voter) if voter == key => {
-                runtime::mutated!("voter-is-added-twice", Err(VoterChangeError::Duplicate(key)), Ok(()))
-            }
+            Some(voter) if voter == key => Err(VoterChangeError::Duplicate(key)),
             Some(voter) => Err(VoterChangeError::IdInUse { voter }),
             None => Ok(()),
         }
@@ -266,8 +267,9 @@ impl Members {
     ///
     /// # Errors
     /// The controller is no voter, or the only one, or the remaining voters could not commit the change.
+    #[mutant("removal-ignores-directory", self.has_voter(key) => self.voters().0.contains(&key.id))]
     pub fn without_voter(&self, key: ReplicaKey, ready: &SortedSet<BrokerId>) -> Result<Self, VoterChangeError> {
-        if !runtime::mutated!("removal-ignores-directory", self.has_voter(key), self.voters().0.contains(&key.id)) {
+        if !self.has_voter(key) {
             let voters = self.voter_keys().map(|voter| voter.to_string()).collect::<Vec<_>>().join(", ");
             return Err(VoterChangeError::NotFound { voter: key, voters });
         }

@@ -16,7 +16,10 @@ use openraft::{
     raft::Precondition,
 };
 use protocol::ids::BrokerId;
-use runtime::time::{self, Instant};
+use runtime::{
+    mutant,
+    time::{self, Instant},
+};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -161,6 +164,7 @@ impl Raft {
     }
 
     /// Commits the members that `rule` derives from the current ones and from those that are ready to vote.
+    #[mutant("voter-change-overlooks-leader", self.quorum.node_id => BrokerId::NONE)]
     async fn change_voters(
         &self,
         rule: impl FnOnce(&Members, &SortedSet<BrokerId>) -> ChangeResult<Members>,
@@ -169,11 +173,7 @@ impl Raft {
         let members = self.settled_members().await?;
         let is_ready = |status: &&VoterStatus| status.is_voting && !self.voter.has_mismatch(status.node_id);
         let statuses = self.peers.statuses(&members).await;
-        let ready = statuses.values().filter(is_ready).map(|status| status.node_id).chain([runtime::mutated!(
-            "voter-change-overlooks-leader",
-            self.quorum.node_id,
-            BrokerId::NONE
-        )]);
+        let ready = statuses.values().filter(is_ready).map(|status| status.node_id).chain([self.quorum.node_id]);
         self.append(&members, &rule(&members, &ready.collect())?).await
     }
 

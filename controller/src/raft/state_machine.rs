@@ -27,6 +27,7 @@ use openraft::{
 use protocol::ids::MetadataOffset;
 use runtime::{
     disk::Disk,
+    mutant,
     observe::emit,
     sync::{AsyncMutex, Lock, LockRank},
     task,
@@ -163,6 +164,7 @@ impl StateMachine {
     }
 
     /// Applies a batch that was generated in `batch.term` and appended in `term`. Skips it if it is stale.
+    #[mutant("snapshot-counts-records-as-bytes", batch.size() => batch.records.len())]
     async fn apply_batch(&self, term: u64, batch: &MetadataBatch) -> io::Result<ApplyResult> {
         let mut image = self.0.applied.image();
         let first = image.offset();
@@ -180,8 +182,7 @@ impl StateMachine {
         }
         self.0.identity.record(image.quorum_id()).await?;
         self.0.applied.advance(image, batch.records.iter().map(|encoded| encoded.0.clone()));
-        self.0.position.lock().bytes_since_snapshot +=
-            runtime::mutated!("snapshot-counts-records-as-bytes", batch.size(), batch.records.len());
+        self.0.position.lock().bytes_since_snapshot += batch.size();
         for (offset, record) in records {
             emit(|| ControllerEvent::Applied { offset, record });
         }

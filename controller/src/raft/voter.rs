@@ -18,6 +18,7 @@ use openraft::metrics::RaftServerMetrics;
 use protocol::ids::{BrokerId, TermId};
 use runtime::{
     disk::Disk,
+    mutant,
     sync::{AsyncRwLock, Lock, LockRank, ShutdownTrigger, shutdown, watch},
     time::{self, Instant},
 };
@@ -168,6 +169,7 @@ impl LocalVoter {
     ///
     /// # Errors
     /// If the quorum is static and other voters or none are configured, or the `voters` file cannot be read.
+    #[mutant("empty-voter-votes", is_voting => is_voting || is_empty, 1 of 2)]
     pub fn open(
         disk: &Disk,
         quorum: Arc<QuorumConfig>,
@@ -196,7 +198,7 @@ impl LocalVoter {
         }
         let is_empty = progress == RaftProgress::default();
         let is_voting = !is_empty && stored.stage == VoterStage::Voting;
-        let is_voting = runtime::mutated!("empty-voter-votes", is_voting, is_voting || is_empty);
+        let is_voting = is_voting;
         Ok(Self {
             quorum,
             is_dynamic: AtomicBool::new(is_dynamic),

@@ -24,6 +24,7 @@ use protocol::{
     ids::{BrokerEpoch, BrokerId, MetadataOffset, MonotonicMillis, TermId},
 };
 use runtime::{
+    mutant,
     observe::emit,
     rand,
     sync::{Shutdown, mpsc, oneshot},
@@ -325,17 +326,18 @@ impl ActiveController {
 
     /// Builds a batch from the queued requests. Responds immediately if it has no records, and otherwise proposes it as
     /// one entry.
+    #[mutant(
+        "registration-not-committed",
+        batch.records.is_empty()
+            => batch.records.iter().all(|bytes| matches!(Record::decode(bytes), Ok(Record::RegisterBroker { .. })))
+    )]
     fn decide(&mut self, term: u64, queue: &mut RequestQueue) -> Option<InFlightBatch> {
         let image = self.raft.applied().image();
         let first = image.offset();
         let mut batch = DecisionBatch::decide(&mut self.control, image, queue, now());
         self.change_log.write(batch.changes.take_unclean_elections(), now());
         runtime::sometimes!(batch.requests() > 1, "controller: a batch contains several requests");
-        if runtime::mutated!(
-            "registration-not-committed",
-            batch.records.is_empty(),
-            batch.records.iter().all(|bytes| matches!(Record::decode(bytes), Ok(Record::RegisterBroker { .. })))
-        ) {
+        if batch.records.is_empty() {
             batch.respond_all(&Ok(()));
             return None;
         }

@@ -19,7 +19,7 @@ use protocol::{
         mirroring::{OFFSETS_MAX, gap_marker, mirrored, source_epoch, starting_at},
     },
 };
-use runtime::mutated;
+use runtime::mutant;
 use std::cmp::Reverse;
 
 const NO_TIMESTAMP: WallMillis = WallMillis(-1);
@@ -39,8 +39,9 @@ impl MirrorEnd {
         Self { offset, source_epoch: None, timestamp: NO_TIMESTAMP }
     }
 
+    #[mutant("mirror-skips-validation-after-restart", source_epoch(header) => None)]
     pub fn after_mirrored(header: &BatchHeader) -> Self {
-        let source_epoch = mutated!("mirror-skips-validation-after-restart", source_epoch(header), None);
+        let source_epoch = source_epoch(header);
         Self { offset: header.next_offset(), source_epoch, timestamp: header.max_timestamp }
     }
 }
@@ -70,6 +71,7 @@ pub(crate) fn lead_in(from: Offset, start: Offset) -> MirroredBatches {
 ///
 /// # Errors
 /// A batch is corrupt, or has an old format.
+#[mutant("mirror-copies-aborted", is_aborted => false)]
 pub(crate) fn convert(
     from: MirrorEnd,
     position: MirrorEnd,
@@ -109,7 +111,7 @@ pub(crate) fn convert(
         }
         if record_count == 0 {
             writer.read = after_source(&header);
-        } else if header.is_control() || mutated!("mirror-copies-aborted", is_aborted, false) {
+        } else if header.is_control() || is_aborted {
             writer.read = after_source(&header);
             writer.has_passed_transaction = true;
         } else {
@@ -163,14 +165,16 @@ impl BatchWriter {
         self.has_passed_transaction = false;
     }
 
+    #[mutant("mirror-stores-epoch-late", epoch => self.written.source_epoch.unwrap_or(epoch), 1 of 2)]
+    #[mutant("mirror-keeps-producer-id", mirrored(header, batch, epoch) => BytesMut::from(batch))]
     fn copy(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
         if self.has_passed_transaction {
             self.mark_gap();
         }
 
         let epoch = epoch_of(header);
-        let epoch = mutated!("mirror-stores-epoch-late", epoch, self.written.source_epoch.unwrap_or(epoch));
-        let mut copy = mutated!("mirror-keeps-producer-id", mirrored(header, batch, epoch), BytesMut::from(batch));
+        let epoch = epoch;
+        let mut copy = mirrored(header, batch, epoch);
         self.read = after_source(header);
         if header.base_offset != self.written.offset {
             let Some(moved) = starting_at(&copy, self.written.offset)? else { return Ok(()) };

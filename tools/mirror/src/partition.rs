@@ -25,7 +25,7 @@ use protocol::{
     messages::fetch_response::PartitionData,
     record_batch::{batches, check_crc, mirroring::source_epoch},
 };
-use runtime::mutated;
+use runtime::mutant;
 use std::{ops::Range, sync::Arc};
 
 const RETRY_MS: u64 = 300;
@@ -224,6 +224,8 @@ impl PartitionCopy {
     }
 
     /// Decides whether the mirror follows the source's log start offset, which has passed its end.
+    #[mutant("mirror-ignores-longer-retention", own.is_within(source) => true)]
+    #[mutant("mirror-starts-after-source", log_start => log_start.plus(1), in NextStep::LeadIn(log_start))]
     pub fn on_overtaken(
         &mut self,
         log_start: Offset,
@@ -238,12 +240,12 @@ impl PartitionCopy {
         }
 
         let is_first_copy = self.topic.origin.is_one_time || is_empty || end < self.first_copy_end;
-        let keeps_no_more = mutated!("mirror-ignores-longer-retention", own.is_within(source), true);
+        let keeps_no_more = own.is_within(source);
         if !is_first_copy && !keeps_no_more && !is_accepted {
             return Err(StopReason::Overtaken(end));
         }
         runtime::mark!(end > Offset::ZERO, "mirror goes on at the source's start, which has passed its copy");
-        self.step = NextStep::LeadIn(mutated!("mirror-starts-after-source", log_start, log_start.plus(1)));
+        self.step = NextStep::LeadIn(log_start);
         let first_missed = self.missed.as_ref().map_or(end, |missed| missed.start);
         self.missed = Some(first_missed..log_start);
         Ok(())
@@ -265,6 +267,7 @@ impl PartitionCopy {
     }
 
     /// Returns the batches for a successful fetch from the source.
+    #[mutant("mirror-misses-tombstone", converted.has_removals && self.may_have_missed_tombstone(now) => false)]
     pub fn on_fetched(&mut self, data: &PartitionData, now: WallMillis) -> Result<MirroredBatches, StopReason> {
         // The source has compared the mirror's last epoch with its own log (KIP-595, `Partition.readRecords`).
         if data.diverging_epoch.end_offset >= 0 {
@@ -277,7 +280,7 @@ impl PartitionCopy {
         let aborted = data.aborted_transactions.as_deref().unwrap_or_default();
         let converted = conversion::convert(self.end, self.position, self.stable_end, fetched, aborted);
         let converted = converted.map_err(StopReason::Unreadable)?;
-        if mutated!("mirror-misses-tombstone", converted.has_removals && self.may_have_missed_tombstone(now), false) {
+        if converted.has_removals && self.may_have_missed_tombstone(now) {
             return Err(StopReason::MissedTombstones);
         }
         Ok(converted)

@@ -21,7 +21,7 @@ use collections::SortedMap;
 use metadata::config::mirror;
 use protocol::ids::{BrokerId, Offset, TopicPartition, WallMillis};
 use runtime::{
-    mutated,
+    mutant,
     time::{self, Instant},
 };
 use std::{sync::Arc, time::Duration};
@@ -132,12 +132,13 @@ impl Mirror {
     }
 
     /// Checks that the source has got no new topic, partition or record, and that neither side has lost any.
+    #[mutant("mirror-promotes-while-source-grows", ends.get(&name) != Some(&end) => false)]
     async fn check_unchanged(&mut self, ends: &Ends) -> Result<(), MirrorError> {
         self.sync_topics().await?;
         self.catch_up(ends).await?;
         Box::pin(self.check_starts()).await?;
         for (name, end) in self.source_ends(IsolationLevel::ReadUncommitted).await? {
-            if mutated!("mirror-promotes-while-source-grows", ends.get(&name) != Some(&end), false) {
+            if ends.get(&name) != Some(&end) {
                 return Err(MirrorError::StillWritten(name));
             }
         }

@@ -2,7 +2,7 @@
 
 use collections::SortedMap;
 use imbl::OrdMap;
-use instrumentation::mutated;
+use instrumentation::mutant;
 use protocol::acl::{AclBinding, AclFilter, PatternType, ResourceType, WILDCARD, WILDCARD_PRINCIPAL};
 use std::{ops::Bound, sync::Arc};
 
@@ -109,16 +109,16 @@ impl AclImage {
         }
     }
 
+    #[mutant(
+        "deleted-acl-stays",
+        acls.binary_search(acl) => if acls.len() == 1 { Err(0) } else { acls.binary_search(acl) }
+    )]
     pub(crate) fn remove(&mut self, acl: &AclBinding) {
         let key = (acl.resource_type, acl.pattern_type);
         let Some(by_name) = self.patterns.get_mut(&key) else { return };
         let Some(PatternAcls(by_principal)) = by_name.get_mut(&acl.resource_name) else { return };
         let Some(acls) = by_principal.get_mut(&acl.principal).map(Arc::make_mut) else { return };
-        let Ok(at) = mutated!(
-            "deleted-acl-stays",
-            acls.binary_search(acl),
-            if acls.len() == 1 { Err(0) } else { acls.binary_search(acl) }
-        ) else {
+        let Ok(at) = acls.binary_search(acl) else {
             return;
         };
         acls.remove(at);

@@ -22,6 +22,7 @@ mod injection;
 
 use super::{Disk, LockHolds, health::OVERDUE_AFTER_DEFAULT};
 use crate::{
+    mutant,
     sync::{AsyncMutex, Lock, LockGuard, LockRank},
     task, time,
 };
@@ -198,6 +199,7 @@ impl<T> DiskLock<T> {
         Box::pin(self.write_in_turn(stall_max, work)).await
     }
 
+    #[mutant("writers-starve-readers", self.holds.grant_turn() => None)]
     async fn write_in_turn<R>(&self, stall_max: Duration, mut work: impl FnMut(&mut T) -> R) -> Result<R, Stalled> {
         let first_in_queue = crate::select! {
             first = self.writers.lock() => Some(first),
@@ -213,7 +215,7 @@ impl<T> DiskLock<T> {
                 self.released().await;
                 continue;
             }
-            if let Some(turn) = crate::mutated!("writers-starve-readers", self.holds.grant_turn(), None) {
+            if let Some(turn) = self.holds.grant_turn() {
                 time::sleep(turn).await;
             }
             match task::will_block(|| self.try_write(&mut work)) {

@@ -2,7 +2,7 @@
 
 use crate::run;
 use gregor_runtime::{
-    buggify, mutated,
+    buggify, mutant,
     observe::{self, SiteKind},
     reachable,
     simulation::{self, SimOptions},
@@ -63,8 +63,9 @@ fn buggify_fires_quarter_of_time_in_quarter_of_runs() {
     assert_eq!(fired(3, true), fired(3, true));
 }
 
+#[mutant("first-is-oldest", numbers.iter().copied().min() => numbers.first().copied())]
 fn oldest_of(numbers: &[u32]) -> Option<u32> {
-    mutated!("first-is-oldest", numbers.iter().copied().min(), numbers.first().copied())
+    numbers.iter().copied().min()
 }
 
 #[test]

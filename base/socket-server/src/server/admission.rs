@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{context::ConnectionInfo, quotas::Quota};
 use protocol::{api::Plane, internal::is_node_client_id};
-use runtime::{net::Stream, time};
+use runtime::{mutant, net::Stream, time};
 use security::ListenerSecurity;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -116,6 +116,7 @@ impl Admission {
         Ok(if is_node_client_id(&client_id) { Plane::InterBroker } else { Plane::Client })
     }
 
+    #[mutant("one-listener-for-brokers", is_allowed => is_own)]
     async fn authenticate(
         &mut self,
         mut handshake: Handshake,
@@ -144,7 +145,7 @@ impl Admission {
             Plane::InterBroker => {
                 let is_own = self.role == ListenerRole::Shared;
                 let is_allowed = is_own || info.has_cluster_action(&handler.security());
-                if !runtime::mutated!("one-listener-for-brokers", is_allowed, is_own) {
+                if !is_allowed {
                     let listener = &*info.listener;
                     let principal = info.principal.name();
                     tracing::info!(listener, peer = %self.peer, principal, "node refused: principal lacks ClusterAction");

@@ -2,6 +2,7 @@
 
 use super::{ClassicGroup, ClassicGroupState};
 use crate::ids::{Generation, InstanceId, MemberId};
+use instrumentation::mutant;
 use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
 
@@ -12,6 +13,7 @@ impl ClassicGroup {
     /// # Errors
     /// `REBALANCE_IN_PROGRESS` if the member must rejoin; its session is still renewed. `UNKNOWN_MEMBER_ID`,
     /// `FENCED_INSTANCE_ID` or `ILLEGAL_GENERATION` if it is not a member of this generation.
+    #[mutant("heartbeat-of-any-generation", generation => self.generation, 1 of 2)]
     pub fn heartbeat(
         &mut self,
         member: &MemberId,
@@ -20,7 +22,7 @@ impl ClassicGroup {
         now: MonotonicMillis,
     ) -> Result<(), ErrorCode> {
         self.members.check(member, instance)?;
-        let generation = instrumentation::mutated!("heartbeat-of-any-generation", generation, self.generation);
+        let generation = generation;
         if generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }

@@ -2,6 +2,7 @@
 
 use super::{CONSUMER, ClassicGroup, ClassicGroupState};
 use crate::ids::{Generation, InstanceId, MemberId, TopicName};
+use instrumentation::mutant;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
 
@@ -34,12 +35,13 @@ impl ClassicGroup {
     ///
     /// # Errors
     /// The error code for the OffsetCommit or TxnOffsetCommit response.
+    #[mutant("commit-of-any-generation", self.check_committer(committer) => Ok(()))]
     pub fn check_offset_commit(&self, committer: &ClassicCommitter) -> Result<(), ErrorCode> {
         if committer.generation.0 < 0 && self.state == ClassicGroupState::Empty {
             // The client uses manual partition assignment, or is an admin tool.
             return Ok(());
         }
-        instrumentation::mutated!("commit-of-any-generation", self.check_committer(committer), Ok(()))?;
+        self.check_committer(committer)?;
         if !committer.is_transactional && self.state == ClassicGroupState::CompletingRebalance {
             // The member has joined this generation, but cannot have received its assignment yet.
             return Err(ErrorCode::RebalanceInProgress);
@@ -100,20 +102,21 @@ impl ClassicGroup {
 
     /// Whether a member may be subscribed to the topic. Consumers whose subscriptions cannot be parsed count as
     /// subscribed to every topic, and members of other protocol types to none (`ClassicGroup.isSubscribedToTopic`).
+    #[mutant(
+        "expires-in-a-rebalance",
+        is_subscribed => is_subscribed && matches!(self.state, ClassicGroupState::Empty | ClassicGroupState::Stable)
+    )]
     pub fn is_subscribed(&self, topic: &str) -> bool {
         let is_subscribed = match &self.subscribed {
             Some(topics) => topics.contains(topic),
             None => self.has_consumer_protocol_type(),
         };
-        instrumentation::mutated!(
-            "expires-in-a-rebalance",
-            is_subscribed,
-            is_subscribed && matches!(self.state, ClassicGroupState::Empty | ClassicGroupState::Stable)
-        )
+        is_subscribed
     }
 
     /// Returns when retention starts for the offsets of unsubscribed topics; `None` while no offset may expire
     /// (`ClassicGroup.offsetExpirationCondition`, KIP-211).
+    #[mutant("expires-in-a-rebalance", None => Some(OffsetExpiration::SinceCommit))]
     pub fn offset_expiration(&self) -> Option<OffsetExpiration> {
         if self.protocol_type.is_none() {
             return Some(OffsetExpiration::SinceCommit);
@@ -127,9 +130,7 @@ impl ClassicGroup {
             }
             ClassicGroupState::Stable
             | ClassicGroupState::PreparingRebalance
-            | ClassicGroupState::CompletingRebalance => {
-                instrumentation::mutated!("expires-in-a-rebalance", None, Some(OffsetExpiration::SinceCommit))
-            }
+            | ClassicGroupState::CompletingRebalance => None,
         }
     }
 

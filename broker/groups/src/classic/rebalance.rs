@@ -19,6 +19,7 @@ use crate::effects::Effects;
 use crate::ids::{Generation, MemberId};
 use crate::record::{ClassicGroupValue, Record};
 use bytes::Bytes;
+use instrumentation::mutant;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{MonotonicMillis, WallMillis};
 
@@ -211,10 +212,10 @@ impl ClassicGroup {
     /// because they may return (`GroupMetadataManager.completeClassicGroupJoin`).
     ///
     /// If only absent static members remain, the join phase is extended until one joins or their sessions expire.
+    #[mutant("rebalance-evicts-static-member", member.instance.is_none() => true)]
     fn complete_join(&mut self, at: Timestamps, out: &mut Effects<DelayedResponse>) {
         let absent = |(id, member): (&MemberId, &Member)| {
-            let is_dynamic =
-                instrumentation::mutated!("rebalance-evicts-static-member", member.instance.is_none(), true);
+            let is_dynamic = member.instance.is_none();
             (is_dynamic && !member.is_joining()).then(|| id.clone())
         };
         for id in self.members.iter().filter_map(absent).collect::<Vec<_>>() {

@@ -12,6 +12,7 @@ use super::{ConsumerGroup, HeartbeatContext, regexes};
 use crate::ids::{InstanceId, MemberEpoch, MemberId, TopicName};
 use crate::record::{AssignmentEpochs, CurrentAssignmentValue, MemberValue, Record, TopicPartitions};
 use collections::SortedSet;
+use instrumentation::mutant;
 use std::time::Duration;
 
 /// The response to a ConsumerGroupHeartbeat or a ShareGroupHeartbeat.
@@ -177,6 +178,7 @@ impl ConsumerGroup {
     ///
     /// # Errors
     /// If the request is invalid, the group is full or does not exist, or the member is unknown or fenced.
+    #[mutant("full-group-admits-one-more", size >= size_max => size > size_max)]
     pub fn heartbeat(
         &self,
         request: &HeartbeatRequest,
@@ -193,9 +195,7 @@ impl ConsumerGroup {
         }
         let size_max = context.config.size_max;
         let size = state.members().len();
-        if instrumentation::mutated!("full-group-admits-one-more", size >= size_max, size > size_max)
-            && !state.members().contains_key(&request.member)
-        {
+        if size >= size_max && !state.members().contains_key(&request.member) {
             return Err(HeartbeatError::GroupMaxSizeReached { size_max });
         }
         let member = if request.member.is_empty() { context.random.to_string().into() } else { request.member.clone() };

@@ -9,6 +9,7 @@ use super::topics::Topics;
 use crate::ids::{InstanceId, MemberEpoch, MemberId};
 use crate::record::{AssignmentEpochs, CurrentAssignmentValue, Record, TopicPartitions};
 use collections::SortedMap;
+use instrumentation::mutant;
 use protocol::ids::MonotonicMillis;
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ pub struct ExpiredMembers {
 impl ConsumerGroup {
     /// Handles a leave: permanent, or temporary for a static member that sends epoch -2 (`consumerGroupLeave`). The
     /// member's current epoch is not checked, but it must be in the group and must not have been replaced.
+    #[mutant("leave-is-ignored", self.remove([member], topics) => Vec::new())]
     pub(super) fn leave(
         &self,
         request: &HeartbeatRequest,
@@ -42,7 +44,7 @@ impl ConsumerGroup {
             instrumentation::reachable!("static member leaves a consumer group temporarily");
             vec![self.leave_temporarily(member)]
         } else {
-            instrumentation::mutated!("leave-is-ignored", self.remove([member], topics), Vec::new())
+            self.remove([member], topics)
         };
         let response = HeartbeatResponse {
             member: member.clone(),

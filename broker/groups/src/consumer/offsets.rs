@@ -2,6 +2,7 @@
 
 use super::ConsumerGroup;
 use crate::ids::{MemberEpoch, MemberId};
+use instrumentation::mutant;
 use protocol::{
     error_code::ErrorCode,
     ids::{PartitionIndex, TopicId},
@@ -66,6 +67,7 @@ impl ConsumerGroup {
     /// # Errors
     /// If the member is unknown, has another epoch, or uses the consumer protocol with a version below 9 outside a
     /// transaction.
+    #[mutant("older-epoch-is-always-stale", has_kept => false)]
     pub fn validate_commit(
         &self,
         member: &MemberId,
@@ -83,7 +85,7 @@ impl ConsumerGroup {
             return Err(OffsetValidationError::UnsupportedVersion { got: api_version });
         }
         let has_kept = self.has_kept(member, member_epoch, partitions);
-        if is_known && instrumentation::mutated!("older-epoch-is-always-stale", has_kept, false) {
+        if is_known && has_kept {
             return Ok(());
         }
         self.validate_epoch(member, member_epoch)

@@ -7,6 +7,7 @@
 use crate::ids::{MemberEpoch, MemberId};
 use crate::record::CurrentAssignmentValue;
 use collections::SortedMap;
+use instrumentation::mutant;
 use protocol::ids::{PartitionIndex, TopicId};
 
 /// The current owner of a partition.
@@ -53,11 +54,8 @@ impl PartitionOwners {
 }
 
 /// Returns the assigned partitions and those pending revocation.
+#[mutant("pending-revocation-is-free", &assignment.pending_revocation => &assignment.assigned)]
 fn owned(assignment: &CurrentAssignmentValue) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
-    let topics = assignment.assigned.iter().chain(instrumentation::mutated!(
-        "pending-revocation-is-free",
-        &assignment.pending_revocation,
-        &assignment.assigned
-    ));
+    let topics = assignment.assigned.iter().chain(&assignment.pending_revocation);
     topics.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)))
 }

@@ -5,6 +5,7 @@
 
 use crate::ids::MemberId;
 use collections::{SortedMap, SortedSet};
+use instrumentation::mutant;
 use protocol::ids::MonotonicMillis;
 use std::time::Duration;
 
@@ -126,8 +127,9 @@ impl MemberTimers {
     }
 
     /// Returns the earliest deadline of any member.
+    #[mutant("consumer-sessions-never-expire", self.queue.first().map(|(at, _)| *at) => None)]
     pub fn next_deadline(&self) -> Option<MonotonicMillis> {
-        instrumentation::mutated!("consumer-sessions-never-expire", self.queue.first().map(|(at, _)| *at), None)
+        self.queue.first().map(|(at, _)| *at)
     }
 
     /// Returns the members with an expired timeout. The session timeout takes precedence if several have expired.

@@ -22,7 +22,7 @@ use crate::{
     offsets::tombstone,
     record::{CommittedOffset, Record},
 };
-use instrumentation::mutated;
+use instrumentation::mutant;
 use protocol::{
     error_code::ErrorCode,
     ids::{LeaderEpoch, Offset, PartitionIndex, TopicId, WallMillis},
@@ -92,6 +92,8 @@ impl GroupShard {
     /// # Errors
     /// If the client may not commit for this group (`OffsetMetadataManager.validateOffsetCommit`,
     /// `validateTransactionalOffsetCommit`).
+    #[mutant("commit-drops-leader-epoch", commit.leader_epoch => None)]
+    #[mutant("retention-time-drops-topic-id", Some(commit.topic_id) => expires_at.is_none().then_some(commit.topic_id))]
     pub fn commit(
         &mut self,
         group: &GroupId,
@@ -122,15 +124,11 @@ impl GroupShard {
             codes.push(ErrorCode::None);
             let value = CommittedOffset {
                 offset: commit.offset,
-                leader_epoch: mutated!("commit-drops-leader-epoch", commit.leader_epoch, None),
+                leader_epoch: commit.leader_epoch,
                 metadata: commit.metadata,
                 committed_at: clock.wall,
                 expires_at,
-                topic_id: mutated!(
-                    "retention-time-drops-topic-id",
-                    Some(commit.topic_id),
-                    expires_at.is_none().then_some(commit.topic_id)
-                ),
+                topic_id: Some(commit.topic_id),
             };
             let topic = commit.topic;
             let partition = commit.partition;
@@ -147,6 +145,8 @@ impl GroupShard {
         oldest.and_then(|oldest| oldest.topic_id).is_some_and(|id| id != commit.topic_id)
     }
 
+    #[mutant("commit-ignores-instance-id", committer.instance.clone() => None)]
+    #[mutant("transactional-commit-needs-member", committer.is_anonymous() => false)]
     fn check_commit(
         &mut self,
         group: &GroupId,
@@ -159,17 +159,14 @@ impl GroupShard {
             Some(Group::Classic(found)) => {
                 let classic = ClassicCommitter {
                     member: committer.member.clone(),
-                    instance: mutated!("commit-ignores-instance-id", committer.instance.clone(), None),
+                    instance: committer.instance.clone(),
                     generation: Generation(committer.generation_or_member_epoch),
                     is_transactional: committer.is_transactional,
                 };
                 found.offset_commit(&classic, clock.now)
             }
             // A producer need not name the consumer whose offsets it commits, and cannot before KIP-447 (KAFKA-18060).
-            Some(Group::Consumer(_) | Group::Streams(_))
-                if committer.is_transactional
-                    && mutated!("transactional-commit-needs-member", committer.is_anonymous(), false) =>
-            {
+            Some(Group::Consumer(_) | Group::Streams(_)) if committer.is_transactional && committer.is_anonymous() => {
                 Ok(())
             }
             Some(Group::Consumer(found)) => {

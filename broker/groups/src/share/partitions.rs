@@ -16,6 +16,7 @@ use crate::consumer::{TopicSpec, Topics};
 use crate::ids::TopicName;
 use crate::record::{ShareRecord, ShareTopic, ShareTopicsValue, TopicPartitions};
 use collections::{SortedMap, SortedSet};
+use instrumentation::mutant;
 use protocol::{
     error_code::ErrorCode,
     ids::{Offset, PartitionIndex, TopicId, TopicPartition},
@@ -118,6 +119,7 @@ impl ShareDraft<'_> {
     }
 
     /// Initializes the partitions that the group has no state for (`maybeCreateInitializeShareGroupStateRequest`).
+    #[mutant("added-share-partition-starts-at-end", topic.has_partitions().then_some(Offset::ZERO) => None)]
     pub(super) fn initialize_new_partitions(&mut self, subscribed: &SortedMap<TopicName, TopicSpec>) {
         let (mut value, epoch) = self.edit();
         // A member that joins during the group's deletion creates it again.
@@ -125,11 +127,7 @@ impl ShareDraft<'_> {
         for (name, spec) in subscribed {
             let topic = value.topic_mut(spec.id, name);
             // Producers may write to an added partition before the group notices it (KAFKA-20742).
-            let start_offset = instrumentation::mutated!(
-                "added-share-partition-starts-at-end",
-                topic.has_partitions().then_some(Offset::ZERO),
-                None
-            );
+            let start_offset = topic.has_partitions().then_some(Offset::ZERO);
             for partition in indexes(spec.partitions).filter(|partition| !topic.initialized.contains(partition)) {
                 topic.initializing.entry(partition).or_insert((epoch, start_offset));
             }

@@ -12,7 +12,7 @@ use super::TaskOffsets;
 use crate::ids::ProcessId;
 use crate::record::{TaskId, TaskRole, Tasks};
 use collections::{SortedMap, SortedSet};
-use instrumentation::mutated;
+use instrumentation::mutant;
 use protocol::ids::Offset;
 use std::cmp::Reverse;
 
@@ -253,12 +253,13 @@ impl Loads {
         *member
     }
 
+    #[mutant(
+        "standby-ignores-other-threads",
+        placement.holders.iter().all(|holder| self.process_of[*holder] != self.process_of[member])
+            => !placement.holders.contains(&member)
+    )]
     fn may_hold(&self, placement: &Placement, member: usize) -> bool {
-        mutated!(
-            "standby-ignores-other-threads",
-            placement.holders.iter().all(|holder| self.process_of[*holder] != self.process_of[member]),
-            !placement.holders.contains(&member)
-        )
+        placement.holders.iter().all(|holder| self.process_of[*holder] != self.process_of[member])
     }
 
     fn least_loaded_for(&self, placement: &Placement) -> Option<usize> {

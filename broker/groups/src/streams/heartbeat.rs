@@ -21,7 +21,7 @@ use crate::consumer::Topics;
 use crate::ids::{MemberEpoch, MemberId};
 use crate::record::{InternalTopic, StreamsGroupValue, StreamsRecord, TaskId, TaskRole, Tasks, Topology};
 use collections::SortedMap;
-use instrumentation::mutated;
+use instrumentation::mutant;
 use protocol::{
     coordinator::CoordinatorTime,
     error_message,
@@ -177,11 +177,11 @@ impl StreamsDraft<'_> {
     }
 
     /// Ends the initial rebalance delay if it is over, and starts one if the sender finds the group empty.
+    #[mutant("streams-delay-never-ends", now < *end => true)]
     fn update_initial_delay(&mut self, context: &StreamsHeartbeatContext<'_>) {
         let now = context.clock.now;
         let delay = context.config.initial_rebalance_delay;
-        self.volatile.delayed_until =
-            self.volatile.delayed_until.filter(|end| mutated!("streams-delay-never-ends", now < *end, true));
+        self.volatile.delayed_until = self.volatile.delayed_until.filter(|end| now < *end);
         if self.state.members.is_empty() && self.volatile.delayed_until.is_none() && !delay.is_zero() {
             self.volatile.delayed_until = Some(now.plus(delay.as_millis() as u64));
         }
@@ -343,6 +343,7 @@ impl StreamsDraft<'_> {
     }
 
     /// Moves the sender one step towards its target. Returns its tasks if it may not know them.
+    #[mutant("lost-tasks-not-sent-again", reports_others => false)]
     fn reconcile(&mut self, request: &StreamsHeartbeat) -> Option<Tasks> {
         let member = &request.member;
         let next = if request.joins() {
@@ -357,7 +358,7 @@ impl StreamsDraft<'_> {
         let assigned = &self.state.current_of(member)?.assigned;
         let has_changed = self.before.state.current_of(member).is_none_or(|before| before.assigned != *assigned);
         let reports_others = request.owned.as_ref().is_some_and(|owned| owned != assigned);
-        let is_news = request.joins() || has_changed || mutated!("lost-tasks-not-sent-again", reports_others, false);
+        let is_news = request.joins() || has_changed || reports_others;
         is_news.then(|| assigned.clone())
     }
 

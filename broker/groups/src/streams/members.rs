@@ -8,7 +8,7 @@ use super::{StreamsDraft, StreamsGroupError, StreamsGroupState, StreamsHeartbeat
 use crate::consumer::{HeartbeatError, MEMBER_EPOCH_VERSION, OffsetValidationError};
 use crate::ids::{MemberEpoch, MemberId, TopicName};
 use crate::record::{MemberState, StreamsAssignmentValue, StreamsMemberValue, StreamsRecord, TaskId, TaskRole};
-use instrumentation::{mutated, reachable};
+use instrumentation::{mutant, reachable};
 use protocol::ids::PartitionIndex;
 
 impl StreamsDraft<'_> {
@@ -139,9 +139,10 @@ impl StreamsGroupState {
 
     /// Checks the epoch of a member's heartbeat (`throwIfStreamsGroupMemberEpochIsInvalid`). A member may always leave,
     /// and always join again (KAFKA-19233).
+    #[mutant("streams-member-cannot-rejoin", got <= MemberEpoch::JOIN => got < MemberEpoch::JOIN)]
     fn check_epoch(&self, request: &StreamsHeartbeat) -> Result<(), HeartbeatError> {
         let got = request.member_epoch;
-        if mutated!("streams-member-cannot-rejoin", got <= MemberEpoch::JOIN, got < MemberEpoch::JOIN) {
+        if got <= MemberEpoch::JOIN {
             return Ok(());
         }
 
@@ -159,6 +160,7 @@ impl StreamsGroupState {
     ///
     /// # Errors
     /// If the member is unknown, has another epoch, or uses a version below 9 outside a transaction.
+    #[mutant("streams-older-epoch-is-stale", has_kept => false)]
     pub fn validate_commit<'a>(
         &self,
         member: &MemberId,
@@ -178,7 +180,7 @@ impl StreamsGroupState {
             && epoch < self.member_epoch(member)
             && partitions
                 .all(|(topic, index)| self.assignment_epoch(member, topic, index).is_some_and(|at| at <= epoch));
-        if mutated!("streams-older-epoch-is-stale", has_kept, false) {
+        if has_kept {
             reachable!("streams group accepts a commit with an older member epoch");
             return Ok(());
         }

@@ -12,7 +12,7 @@ use super::StreamsGroupState;
 use crate::ids::{MemberEpoch, MemberId};
 use crate::record::{MemberState, StreamsAssignmentValue, TaskId, TaskRole, Tasks};
 use collections::SortedSet;
-use instrumentation::{mutated, reachable, sometimes};
+use instrumentation::{mutant, reachable, sometimes};
 
 /// Returns the member's assignment after one step, or `None` if it cannot advance. `owned` is what it reports.
 pub(super) fn advance(
@@ -86,6 +86,7 @@ pub(super) fn complete_revocation(current: &mut StreamsAssignmentValue) {
 }
 
 /// Moves a member that has nothing left to revoke to the target epoch, with the tasks of its target that are free.
+#[mutant("task-ignores-other-threads", held_by_other_threads(state, member) => SortedSet::new())]
 fn grant_free_tasks(next: &mut StreamsAssignmentValue, state: &StreamsGroupState, member: &MemberId) {
     complete_revocation(next);
     next.member_epoch = MemberEpoch::from(state.target_epoch());
@@ -99,7 +100,7 @@ fn grant_free_tasks(next: &mut StreamsAssignmentValue, state: &StreamsGroupState
 
     let active_elsewhere: SortedSet<&TaskId> =
         state.active_elsewhere(member).filter(|task| wanted.contains_key(*task)).collect();
-    let in_process = mutated!("task-ignores-other-threads", held_by_other_threads(state, member), SortedSet::new());
+    let in_process = held_by_other_threads(state, member);
     for (task, &role) in &wanted {
         let is_active = role == TaskRole::Active;
         sometimes!(in_process.contains(&task), "task waits for another thread of its process");

@@ -9,7 +9,7 @@ use crate::record::{
     Topology,
 };
 use collections::{SortedMap, SortedSet};
-use instrumentation::mutated;
+use instrumentation::mutant;
 use protocol::ids::WallMillis;
 use std::{borrow::Cow, sync::Arc};
 
@@ -40,6 +40,14 @@ fn set<V: Clone>(map: &mut SortedMap<MemberId, Arc<V>>, member: &MemberId, value
 }
 
 impl StreamsGroupState {
+    #[mutant(
+        "streams-load-needs-release",
+        value.as_ref()
+            => value.as_ref().filter(|current| {
+                !self.active_elsewhere(member).any(|task| current.assignment_epochs.contains_key(task))
+            }),
+        3 of 3
+    )]
     pub(super) fn apply(&mut self, record: &StreamsRecord) {
         match record {
             StreamsRecord::Group(value) => self.group.clone_from(value),
@@ -47,13 +55,7 @@ impl StreamsGroupState {
             StreamsRecord::TargetEpoch(value) => self.target = *value,
             StreamsRecord::TargetAssignment(member, value) => set(&mut self.targets, member, value.as_ref()),
             StreamsRecord::CurrentAssignment(member, value) => {
-                let value = mutated!(
-                    "streams-load-needs-release",
-                    value.as_ref(),
-                    value.as_ref().filter(|current| {
-                        !self.active_elsewhere(member).any(|task| current.assignment_epochs.contains_key(task))
-                    })
-                );
+                let value = value.as_ref();
                 set(&mut self.currents, member, value);
             }
             StreamsRecord::Topology(value) => {

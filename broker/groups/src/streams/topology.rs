@@ -15,7 +15,7 @@ use crate::consumer::{Topics, existing, metadata_hash};
 use crate::ids::{SubtopologyId, TopicName};
 use crate::record::{CopartitionGroup, InternalTopic, Subtopology, TaskId, Topology};
 use collections::{SortedMap, SortedSet};
-use instrumentation::mutated;
+use instrumentation::mutant;
 use protocol::ids::MetadataOffset;
 use std::sync::Arc;
 
@@ -248,6 +248,11 @@ impl<'a> PartitionPlan<'a> {
     }
 
     /// Returns the number of tasks of each subtopology, and decides the changelogs (`ChangelogTopics`).
+    #[mutant(
+        "changelog-ignores-repartition-inputs",
+        count => subtopology.source_topics.iter().map(|name| self.count(name)).max().unwrap_or(1),
+        4 of 5
+    )]
     fn decide_tasks(&mut self) -> Result<SortedMap<SubtopologyId, i32>, Failure> {
         let topology = self.topology;
         let mut task_counts = SortedMap::new();
@@ -262,11 +267,7 @@ impl<'a> PartitionPlan<'a> {
             partitions += count as usize * (subtopology.inputs().count() + subtopology.changelogs.len());
 
             for changelog in &subtopology.changelogs {
-                let count = mutated!(
-                    "changelog-ignores-repartition-inputs",
-                    count,
-                    subtopology.source_topics.iter().map(|name| self.count(name)).max().unwrap_or(1)
-                );
+                let count = count;
                 self.decided.insert(changelog.name.clone(), count);
             }
         }

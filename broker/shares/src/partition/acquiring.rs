@@ -9,7 +9,7 @@ use super::{
     window::{Durability, RecordStatus},
 };
 use collections::SortedSet;
-use instrumentation::{mutated, sometimes};
+use instrumentation::{mutant, sometimes};
 use protocol::{
     ids::{MonotonicMillis, Offset, ProducerId},
     record_batch::BatchHeader,
@@ -80,6 +80,7 @@ struct Selection {
 impl LogBatch {
     /// Describes consecutive batches. `aborted` has the producer id and the first offset of each aborted transaction
     /// among them, and is empty with `read_uncommitted`.
+    #[mutant("share-delivers-aborted", !is_aborted => true)]
     pub fn of_headers(headers: &[BatchHeader], mut aborted: Vec<(ProducerId, Offset)>) -> Vec<Self> {
         aborted.sort_by_key(|(_, first_offset)| *first_offset);
         let mut aborted = aborted.into_iter().peekable();
@@ -93,9 +94,7 @@ impl LogBatch {
             }
             let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
             sometimes!(is_aborted, "a share partition read an aborted batch");
-            let is_deliverable = mutated!("share-delivers-aborted", !is_aborted, true)
-                && !header.is_control()
-                && header.record_count > 0;
+            let is_deliverable = !is_aborted && !header.is_control() && header.record_count > 0;
             Self { offsets: header.base_offset..header.next_offset(), is_deliverable }
         };
         headers.iter().map(describe).collect()
@@ -157,18 +156,28 @@ impl SharePartitionState {
     }
 
     /// Returns the available records in offset order. The last range has no end.
+    #[mutant("share-acquires-unwritten-release", span.status.is_stored() => true)]
     fn available(&self) -> impl Iterator<Item = AvailableRange> {
         let range = |offsets, &RecordStatus { delivery_count, first_delivery_size, .. }: &RecordStatus| {
             AvailableRange { offsets, delivery_count, first_delivery_size }
         };
-        let spans = self.window.spans().filter(|span| {
-            span.status.state == DeliveryState::Available
-                && mutated!("share-acquires-unwritten-release", span.status.is_stored(), true)
-        });
+        let spans =
+            self.window.spans().filter(|span| span.status.state == DeliveryState::Available && span.status.is_stored());
         let undelivered = range(self.end_offset()..Offset(i64::MAX), &RecordStatus::NEW);
         spans.map(move |span| range(span.offsets.clone(), &span.status)).chain([undelivered])
     }
 
+    #[mutant(
+        "share-acquires-past-read",
+        if is_gap { batch.offsets.start } else { batch.offsets.end }
+            => if is_gap {
+                batch.offsets.start
+            } else if self.acquisition_limit() == self.end_offset() && batches.last() == Some(batch) {
+                after(first, selection.limits.records_max).min(self.end_offset()).max(batch.offsets.end)
+            } else {
+                batch.offsets.end
+            }
+    )]
     fn select(&self, fetch_offset: Offset, batches: &[LogBatch], limits: AcquireLimits) -> Selection {
         let mut selection = Selection { limits, isolated: None, acquired: Vec::new(), undeliverable: Vec::new() };
         let mut available = self.available().peekable();
@@ -182,17 +191,7 @@ impl SharePartitionState {
                 };
                 let first = position.max(range.offsets.start);
                 let is_gap = first < batch.offsets.start;
-                position = range.offsets.end.min(mutated!(
-                    "share-acquires-past-read",
-                    if is_gap { batch.offsets.start } else { batch.offsets.end },
-                    if is_gap {
-                        batch.offsets.start
-                    } else if self.acquisition_limit() == self.end_offset() && batches.last() == Some(batch) {
-                        after(first, selection.limits.records_max).min(self.end_offset()).max(batch.offsets.end)
-                    } else {
-                        batch.offsets.end
-                    }
-                ));
+                position = range.offsets.end.min(if is_gap { batch.offsets.start } else { batch.offsets.end });
                 if is_gap || !batch.is_deliverable {
                     selection.undeliverable.push(first..position);
                 } else if !may_acquire || !self.take(&mut selection, range, batch, first..position) {
@@ -204,6 +203,11 @@ impl SharePartitionState {
     }
 
     /// Selects as much as the limits allow of `offsets`, which `range` and `batch` share. Returns whether that is all.
+    #[mutant(
+        "share-acquires-from-batch-start",
+        offsets.start => if offsets.start == self.start_offset() { batch.offsets.start } else { offsets.start },
+        6 of 6
+    )]
     fn take(
         &self,
         selection: &mut Selection,
@@ -230,11 +234,7 @@ impl SharePartitionState {
         }
         limits.records_max -= end.0 - offsets.start.0;
         limits.room -= end.0 - offsets.start.0;
-        let first_offset = mutated!(
-            "share-acquires-from-batch-start",
-            offsets.start,
-            if offsets.start == self.start_offset() { batch.offsets.start } else { offsets.start }
-        );
+        let first_offset = offsets.start;
         let last_offset = end.plus(-1);
         let delivery_count = range.delivery_count.saturating_add(1);
         let may_split = limits.mode == AcquireMode::BatchOptimized && first_offset == batch.offsets.start;

@@ -20,6 +20,7 @@ use protocol::{
     record_batch::{BatchBuilder, BatchHeader},
     transaction::ProducerIdAndEpoch,
 };
+use runtime::mutant;
 use std::{ops::Range, sync::Arc};
 
 /// A shard whose records can be part of a transaction.
@@ -69,6 +70,7 @@ impl<S: TransactionalShard> Shard<S> {
     ///
     /// # Errors
     /// Those of [`Self::execute_write`]; `INVALID_PRODUCER_EPOCH` or `TRANSACTION_COORDINATOR_FENCED` if it is stale.
+    #[mutant("marker-waits-for-log-end", appended.last_offset.plus(1) => barrier.end, 2 of 2)]
     pub fn complete_transaction(&self, marker: &TransactionMarker) -> UncommittedResult<()> {
         let mut state = self.lock()?;
         let active = require_active(&mut state)?;
@@ -80,7 +82,7 @@ impl<S: TransactionalShard> Shard<S> {
             active.machine.on_marker(&self.context, marker, appended.last_offset);
         }
         let (appended, barrier) = self.finish(&mut state, appended.map_err(|error| self.append_error_code(error)))?;
-        let end = runtime::mutated!("marker-waits-for-log-end", appended.last_offset.plus(1), barrier.end);
+        let end = appended.last_offset.plus(1);
         Ok(((), CommitBarrier { end, ..barrier }))
     }
 

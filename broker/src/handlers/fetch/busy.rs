@@ -20,7 +20,7 @@ use crate::partition::{
 use futures_util::future::select_all;
 use protocol::{error_code::ErrorCode, ids::BrokerId};
 use runtime::disk::Stalled;
-use runtime::mutated;
+use runtime::mutant;
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 /// Whether a fetch has read a partition.
@@ -32,6 +32,7 @@ pub(super) enum ReadStatus {
 }
 
 impl PartitionFetch {
+    #[mutant("slow-write-fails-fetch", partition.is_responsive() => false)]
     pub(super) fn read(
         &self,
         limits: FetchLimits,
@@ -60,7 +61,7 @@ impl PartitionFetch {
 
         self.has_missed_first_read.fetch_or(attempt == FetchAttempt::First, Relaxed);
         let stalled = Err(ErrorCode::KafkaStorageError);
-        if !mutated!("slow-write-fails-fetch", partition.is_responsive(), false) {
+        if !partition.is_responsive() {
             return (stalled, ReadStatus::Skipped);
         }
         let FetchOrigin::Consumer { leader_only, .. } = self.reader else {

@@ -22,6 +22,7 @@ use protocol::{
     topic_name,
     topic_name::is_internal,
 };
+use runtime::mutant;
 use socket_server::authorizer::{AclOperation, Resource};
 
 /// The first version that can request topics by id (KIP-516; versions 10 and 11 have the field but do not support it).
@@ -36,6 +37,7 @@ pub(super) struct MetadataResult {
 }
 
 /// Builds the response to `request`. A request for all topics omits those that the principal may not describe.
+#[mutant("metadata-lists-hidden-topics", may_describe => true)]
 pub(super) fn build(
     context: &RequestContext,
     view: ClusterView<'_>,
@@ -92,7 +94,7 @@ pub(super) fn build(
         _ => {
             let is_visible = |topic: &&TopicImage| {
                 let may_describe = context.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name));
-                runtime::mutated!("metadata-lists-hidden-topics", may_describe, true)
+                may_describe
             };
             view.image.topics_by_name().filter(is_visible).map(describe).collect()
         }

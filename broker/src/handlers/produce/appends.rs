@@ -38,7 +38,7 @@ use protocol::{
     record_batch::BatchHeader,
     transaction::{ProducerIdAndEpoch, TransactionVersion},
 };
-use runtime::{buggify, mutated, rand, task, time};
+use runtime::{buggify, mutant, rand, task, time};
 use std::{sync::Arc, time::Duration};
 
 /// A validated batch with its leader replica.
@@ -193,6 +193,7 @@ impl ValidBatch {
     /// Appends the batch. If the same leader is starting its next leader epoch, waits for that and tries again.
     ///
     /// Only a transactional batch needs `version` and `guard`.
+    #[mutant("new-epoch-rejects-produce", wait == Some(EpochWait::Leads) => false)]
     async fn append_with_epoch_retry(
         &mut self,
         version: TransactionVersion,
@@ -203,7 +204,7 @@ impl ValidBatch {
         // Boxed, so that other appends do not allocate room for this future.
         let wait = if is_not_leader { Some(Box::pin(self.partition.wait_for_next_epoch()).await) } else { None };
 
-        if mutated!("new-epoch-rejects-produce", wait == Some(EpochWait::Leads), false) {
+        if wait == Some(EpochWait::Leads) {
             // A guard holds for one leader epoch, so the batch may need another verification.
             *guard = None;
             appended = self.append_under_lock(version, None).await;

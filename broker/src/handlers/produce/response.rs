@@ -20,7 +20,7 @@ use protocol::{
     record_batch::{BatchError, NAMED_RECORDS_MAX, RecordDefect},
 };
 use runtime::{
-    buggify, mutated, rand,
+    buggify, mutant, rand,
     time::{self, Instant},
 };
 use std::time::Duration;
@@ -95,9 +95,10 @@ impl ResponseBuilder {
     }
 
     /// Fills in the offsets of an appended batch. If it is not acknowledged yet, [`Self::await_acks`] waits for it.
+    #[mutant("ack-with-wrong-offset", appended.base_offset => appended.log_start_offset)]
     pub fn set_appended(&mut self, position: ResponsePosition, appended: LogAppendResult) {
         let result = self.result_at(position);
-        result.base_offset = mutated!("ack-with-wrong-offset", appended.base_offset, appended.log_start_offset).0;
+        result.base_offset = appended.base_offset.0;
         result.log_append_time_ms = appended.log_append_time.map_or(NO_TIMESTAMP, |time| time.0);
         result.log_start_offset = appended.log_start_offset.0;
 
@@ -108,6 +109,7 @@ impl ResponseBuilder {
     }
 
     /// Fills in the error of a rejected batch, with the details that the request's version has room for.
+    #[mutant("names-first-invalid-record", invalid.named() => invalid.named().get(..1).unwrap_or_default())]
     pub fn set_rejected(&mut self, position: ResponsePosition, rejection: Rejection) {
         let (code, message) = match &rejection {
             Rejection::Code(code) => (*code, None),
@@ -122,10 +124,7 @@ impl ResponseBuilder {
 
         self.result_at(position).error_message = message.map(StrBytes::from_string);
         if let Rejection::Batch(BatchError::InvalidRecords(invalid)) = &rejection {
-            self.name_invalid_records(
-                position,
-                mutated!("names-first-invalid-record", invalid.named(), invalid.named().get(..1).unwrap_or_default()),
-            );
+            self.name_invalid_records(position, invalid.named());
         }
     }
 

@@ -17,7 +17,7 @@ use protocol::ids::{LeaderEpoch, Offset, WallMillis};
 use protocol::record_batch::BatchHeader;
 use protocol::transaction::TransactionVersion;
 use runtime::disk::Stalled;
-use runtime::{mutated, observe, reachable, sometimes, time};
+use runtime::{mutant, observe, reachable, sometimes, time};
 use storage::producer_state::AppendSource;
 
 /// The source of batches outside transactions, whose rules do not depend on the transaction version.
@@ -132,14 +132,16 @@ impl Partition {
 
 impl Replica {
     /// Checks that the leader has the state of a client's producer, or room for it.
+    #[mutant("unlimited-producer-ids", limit.is_reached(producers) => false)]
+    #[mutant("limit-rejects-known-producer", is_known => false)]
     pub(super) fn admit_producer(&self, header: &BatchHeader) -> Result<(), AppendRejection> {
         let limit = &self.context.producers;
         let producers = self.log.producers().count();
-        if !mutated!("unlimited-producer-ids", limit.is_reached(producers), false) {
+        if !limit.is_reached(producers) {
             return Ok(());
         }
         let is_known = self.log.producers().get(header.producer_id).is_some();
-        if mutated!("limit-rejects-known-producer", is_known, false) {
+        if is_known {
             return Ok(());
         }
         let rejected = limit.count_rejection();
@@ -179,12 +181,19 @@ impl Replica {
     }
 
     /// Checks that this replica leads with enough in-sync replicas for `acks`, and returns its leader epoch.
+    #[mutant("rejected-after-append", acks == Acks::All => false)]
     fn check_in_sync_replicas(&self, acks: Acks) -> Result<LeaderEpoch, AppendRejection> {
-        self.state.check_append(mutated!("rejected-after-append", acks == Acks::All, false))
+        self.state.check_append(acks == Acks::All)
     }
 
     /// Checks that this replica may append, writes the batches to the log, and decides what their acknowledgement waits
     /// for. This part of an append is the same for clients, coordinators and markers.
+    #[mutant("mirror-accepts-produce", self.is_mirror() && source != AppendSource::Mirror => false)]
+    #[mutant(
+        "rejected-after-append",
+        acks => self.state.check_append(acks == Acks::All).and(Ok(acks))?,
+        in CommitStatus::of(&self.state).decide(acks, result.last_offset.plus(1))
+    )]
     pub(super) fn append_to_log(
         &mut self,
         source: AppendSource,
@@ -193,7 +202,7 @@ impl Replica {
         acks: Acks,
     ) -> Result<LogAppendResult, AppendError> {
         let leader_epoch = self.check_in_sync_replicas(acks)?;
-        if mutated!("mirror-accepts-produce", self.is_mirror() && source != AppendSource::Mirror, false) {
+        if self.is_mirror() && source != AppendSource::Mirror {
             return Err(AppendRejection::Mirror.into());
         }
         if !self.activity.may_modify() {
@@ -221,7 +230,6 @@ impl Replica {
             flush: None,
             delayed: None,
         };
-        let acks = mutated!("rejected-after-append", acks, self.state.check_append(acks == Acks::All).and(Ok(acks))?);
         match CommitStatus::of(&self.state).decide(acks, result.last_offset.plus(1)) {
             AckDecision::Never => {}
             AckDecision::Now => self.emit_acknowledged(&result, acks),

@@ -11,13 +11,14 @@ use crate::partition::activity::LogGeneration;
 use crate::partition::rejection::{AppendRejection, DeleteRecordsError, FetchRejection};
 use protocol::ids::{LeaderEpoch, Offset};
 use protocol::record_batch::BatchHeader;
-use runtime::{mutated, reachable};
+use runtime::{mutant, reachable};
 use storage::{LogSlice, ReadError};
 
 impl Replica {
     /// Returns the log end offset if this replica is the leader in `leader_epoch`.
+    #[mutant("loads-to-the-high-watermark", self.state.log_end_offset() => self.state.high_watermark())]
     pub fn log_end_if_leader(&self, leader_epoch: LeaderEpoch) -> Option<Offset> {
-        let end = mutated!("loads-to-the-high-watermark", self.state.log_end_offset(), self.state.high_watermark());
+        let end = self.state.log_end_offset();
         self.is_leader_in(leader_epoch).then_some(end)
     }
 

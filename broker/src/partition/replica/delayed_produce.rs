@@ -8,7 +8,7 @@ use crate::partition::purgatory::QueuedProduce;
 use protocol::ids::Offset;
 use runtime::sync::oneshot;
 use runtime::time::Instant;
-use runtime::{mutated, observe, sometimes, task, time};
+use runtime::{mutant, observe, sometimes, task, time};
 use std::sync::Arc;
 
 /// An acks=all produce that waits for the high watermark. Dropping it cancels the wait, but not the append. It may take
@@ -28,6 +28,11 @@ impl DelayedProduce {
     ///
     /// # Errors
     /// See [`AckError`].
+    #[mutant(
+        "produce-never-times-out",
+        deadline => deadline + std::time::Duration::from_secs(3600),
+        in time::timeout_at(deadline, committed)
+    )]
     pub async fn wait_until(mut self, deadline: Instant) -> Result<(), AckError> {
         self.is_awaited = true;
         observe::emit(|| {
@@ -41,11 +46,7 @@ impl DelayedProduce {
                 () = partition.unresponsive(STALL_WAIT_MAX) => Err(AckError::TimedOut),
             }
         };
-        let outcome = time::timeout_at(
-            mutated!("produce-never-times-out", deadline, deadline + std::time::Duration::from_secs(3600)),
-            committed,
-        )
-        .await;
+        let outcome = time::timeout_at(deadline, committed).await;
         sometimes!(outcome.is_err(), "produce with acks=all timed out");
         outcome.unwrap_or(Err(AckError::TimedOut))
     }

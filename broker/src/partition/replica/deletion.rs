@@ -7,6 +7,7 @@ use super::{Partition, Replica};
 use crate::partition::rejection::DeleteRecordsError;
 use protocol::ids::Offset;
 use protocol::topic_name::SHARE_STATE_TOPIC;
+use runtime::mutant;
 use runtime::time;
 use runtime::time::Instant;
 use std::sync::Arc;
@@ -85,10 +86,9 @@ impl Replica {
     ///
     /// # Errors
     /// See [`DeleteRecordsError`]. No records are deleted in that case.
+    #[mutant("compacted-topic-deletes-records", self.log.config().deletes => true)]
     pub fn delete_records(&mut self, before: Option<Offset>) -> Result<DelayedDeleteRecords, DeleteRecordsError> {
-        if self.state.is_leader()
-            && !runtime::mutated!("compacted-topic-deletes-records", self.log.config().deletes, true)
-        {
+        if self.state.is_leader() && !self.log.config().deletes {
             return Err(DeleteRecordsError::Compacted);
         }
         let before = self.state.check_deletion(before)?;
@@ -107,6 +107,7 @@ impl Replica {
     /// Advances the log start offset past the segments that exceed retention, and expires idle producers
     /// (`UnifiedLog.deleteOldSegments`). Returns whether there are segments below the log start offset for
     /// [`Self::delete_segments_below`] to delete.
+    #[mutant("producers-never-expire", now => protocol::ids::WallMillis(0), in self.log.expire_producers(now))]
     pub fn apply_retention(&mut self) -> bool {
         let now = self.context.expiry.now();
         if self.is_offline() {
@@ -118,7 +119,7 @@ impl Replica {
         }
         self.check_late_transactions();
         self.expire_transactions();
-        self.log.expire_producers(runtime::mutated!("producers-never-expire", now, protocol::ids::WallMillis(0)));
+        self.log.expire_producers(now);
         if self.is_tiered() {
             return self.apply_tiered_retention().inspect_err(|error| self.fail(error)).unwrap_or(false);
         }

@@ -14,7 +14,7 @@ use crate::partition::acknowledgement::AckError;
 use crate::partition::activity::LogGeneration;
 use crate::partition::context::FailedLog;
 use crate::partition::state::ReplicaRole;
-use runtime::{mutated, reachable};
+use runtime::{mutant, reachable};
 use storage::LogError;
 
 impl Replica {
@@ -25,9 +25,10 @@ impl Replica {
 
     /// Handles a log error. An I/O error takes the log and its whole log directory offline (KAFKA-3955, KIP-112).
     /// Corruption affects only this log.
+    #[mutant("append-after-failure", matches!(error, LogError::SyncPending { .. }) => true)]
     pub(super) fn fail(&mut self, error: &LogError) {
         // A log that is only waiting for a truncation to become durable has not failed.
-        if self.is_offline() || mutated!("append-after-failure", matches!(error, LogError::SyncPending { .. }), true) {
+        if self.is_offline() || matches!(error, LogError::SyncPending { .. }) {
             return;
         }
         if let LogError::CorruptTransactionIndex { path, .. } = error {

@@ -27,7 +27,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use protocol::internal::{CompactionState, LogStart};
 use runtime::disk::{CacheMiss, PinMode, Stalled};
-use runtime::{buggify, disk, mutated, observe, sometimes};
+use runtime::{buggify, disk, mutant, observe, sometimes};
 use std::ops::Range;
 use std::sync::Arc;
 use storage::{LogSlice, ReadError};
@@ -216,16 +216,16 @@ impl Replica {
         })
     }
 
+    #[mutant("follower-keeps-offloaded-records", self.state.local_start_offset() => self.reported_log_start())]
     fn log_start_for(&self, reader: &FetchOrigin) -> Offset {
         match reader {
-            FetchOrigin::Follower(_) => {
-                mutated!("follower-keeps-offloaded-records", self.state.local_start_offset(), self.reported_log_start())
-            }
+            FetchOrigin::Follower(_) => self.state.local_start_offset(),
             FetchOrigin::Consumer { .. } => self.reported_log_start(),
         }
     }
 
     /// Has the state validate a fetch against the log's leader epochs, and checks that the segments are still there.
+    #[mutant("no-epoch-in-divergence", end => end.map(|end| EpochEnd { leader_epoch: requested, ..end }))]
     fn plan_fetch(
         &mut self,
         position: &FetchPosition,
@@ -236,7 +236,7 @@ impl Replica {
             let is_consumer = matches!(reader, FetchOrigin::Consumer { .. });
             let end =
                 self.remote_epoch_end(requested).filter(|_| is_consumer).or_else(|| epoch_end(&self.log, requested));
-            mutated!("no-epoch-in-divergence", end, end.map(|end| EpochEnd { leader_epoch: requested, ..end }))
+            end
         };
         let brokers = self.context.brokers_of(self.id);
         let start = self.log_start_for(reader).max(Offset::ZERO);
@@ -388,17 +388,18 @@ impl Replica {
     }
 
     /// Returns the last stable offset for a fetch.
-    pub(super) fn fetchable_stable_offset(&self) -> Offset {
-        let high_watermark = self.state.high_watermark();
-        let stable = self.log.last_stable_offset(high_watermark);
-        mutated!(
-            "lso-off-by-one",
-            stable,
-            match (stable < high_watermark).then(|| self.log.read_one(stable, high_watermark)) {
+    #[mutant(
+        "lso-off-by-one",
+        stable
+            => match (stable < high_watermark).then(|| self.log.read_one(stable, high_watermark)) {
                 Some(Ok(Some(batch))) => batch.next_offset,
                 _ => stable,
             }
-        )
+    )]
+    pub(super) fn fetchable_stable_offset(&self) -> Offset {
+        let high_watermark = self.state.high_watermark();
+        let stable = self.log.last_stable_offset(high_watermark);
+        stable
     }
 }
 

@@ -12,7 +12,7 @@ use crate::partition::changes::Job;
 use protocol::ids::{Offset, WallMillis};
 use runtime::sync::oneshot;
 use runtime::task::JoinHandle;
-use runtime::{mutated, task};
+use runtime::{mutant, task};
 use std::sync::Arc;
 use storage::SyncTask;
 
@@ -69,8 +69,9 @@ impl Replica {
     /// Checkpoints the high watermark if a truncation has lowered it from `before`, and fetches nothing until then.
     /// New records will take the removed offsets, and after a crash the old entry would count them as committed. Kafka
     /// leaves this to the periodic `ReplicaManager.checkpointHighWatermarks`.
+    #[mutant("truncation-keeps-checkpoint", self.state.high_watermark() < before => false)]
     pub(super) fn checkpoint_if_lowered(&mut self, before: Offset) {
-        if !mutated!("truncation-keeps-checkpoint", self.state.high_watermark() < before, false) {
+        if !(self.state.high_watermark() < before) {
             return;
         }
         self.activity.begin_sync();
@@ -99,11 +100,12 @@ impl Replica {
 
     /// Starts and returns a flush if one is due, for example after a segment roll or because of `flush.ms`. The replica
     /// stays scheduled until no flush can become due without a change to the log.
+    #[mutant("idle-log-is-never-flushed", self.log.is_flush_due(FAR_FUTURE) => false)]
     pub fn flush_if_due(&self) -> Option<SyncTask> {
         if self.is_offline() {
             return None;
         }
-        if mutated!("idle-log-is-never-flushed", self.log.is_flush_due(FAR_FUTURE), false) {
+        if self.log.is_flush_due(FAR_FUTURE) {
             self.changes.schedule(Job::Flush);
         }
         self.log.is_flush_due(wall_now()).then(|| self.log.flush())

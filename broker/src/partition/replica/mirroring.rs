@@ -12,7 +12,7 @@ use crate::partition::acknowledgement::Acks;
 use crate::partition::rejection::AppendRejection;
 use protocol::ids::Offset;
 use protocol::record_batch::{BatchHeader, mirroring::source_epoch};
-use runtime::mutated;
+use runtime::mutant;
 use std::ops::Range;
 use storage::producer_state::AppendSource;
 
@@ -29,6 +29,8 @@ impl Replica {
     ///
     /// # Panics
     /// If there is no header.
+    #[mutant("mirror-ignores-expected-offset", headers[0].base_offset != log_end_offset => false)]
+    #[mutant("mirror-starts-after-any-marker", source_epoch(last).is_none() => true)]
     pub fn append_mirrored(
         &mut self,
         batches: &mut [u8],
@@ -36,7 +38,7 @@ impl Replica {
     ) -> Result<LogAppendResult, AppendError> {
         self.check_leads_mirror()?;
         let log_end_offset = self.log.log_end_offset();
-        if mutated!("mirror-ignores-expected-offset", headers[0].base_offset != log_end_offset, false) {
+        if headers[0].base_offset != log_end_offset {
             return Err(AppendRejection::NotAtLogEnd { log_end_offset }.into());
         }
 
@@ -59,7 +61,7 @@ impl Replica {
         let appended = self.append_to_log(AppendSource::Mirror, &mut batches[bytes], &headers[first..], Acks::All)?;
 
         let last = &headers[headers.len() - 1];
-        if last.is_control() && mutated!("mirror-starts-after-any-marker", source_epoch(last).is_none(), true) {
+        if last.is_control() && source_epoch(last).is_none() {
             self.pending_lead_in = Some((appended.leader_epoch, appended.last_offset.plus(1)));
             self.delete_committed_lead_in();
         }

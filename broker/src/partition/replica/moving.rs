@@ -20,7 +20,7 @@ use crate::partition::state::ReplicaRole;
 use protocol::ids::Offset;
 use protocol::internal::LogDescription;
 use runtime::disk::Stalled;
-use runtime::{mutated, rand, reachable, time};
+use runtime::{mutant, rand, reachable, time};
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use storage::{Log, LogConfig, LogError, StrayKind, directory};
@@ -177,10 +177,11 @@ impl Replica {
 }
 
 impl Partition {
+    #[mutant("move-rejects-produce", is_frozen => false)]
     pub(super) async fn wait_until_unfrozen(&self) -> Result<(), Stalled> {
         let unfrozen = self.shared.unfrozen.notified();
         let is_frozen = !self.lock_unless_stalled()?.activity.may_modify();
-        if mutated!("move-rejects-produce", is_frozen, false) {
+        if is_frozen {
             let _ = time::timeout(FROZEN_WAIT_MAX, unfrozen).await;
         }
         Ok(())

@@ -26,7 +26,7 @@ use runtime::disk::{self, DiskWork};
 use runtime::objects::{ObjectVersion, PutCondition};
 use runtime::sync::{LockGuard, Notify, Shutdown};
 use runtime::time::{self, Instant};
-use runtime::{buggify, mutated, rand, sometimes, task};
+use runtime::{buggify, mutant, rand, sometimes, task};
 use std::{ops::Range, sync::Arc, time::Duration};
 use storage::remote::{
     LocalSegment, MANIFEST_NAME, Manifest, ManifestTopic, ObjectBuilder, ObjectId, RemoteObject, RemoteTier,
@@ -225,6 +225,7 @@ impl Offloader {
     }
 
     /// Writes the manifest if anything in it has changed.
+    #[mutant("manifest-is-overwritten", PutCondition::Matches(version) => PutCondition::Always)]
     async fn commit(&mut self, placement: &Placement, uploaded: &[RemoteObject]) -> Result<(), OffloadError> {
         // After a failure here, a new claim finds the uploaded objects as orphans.
         let version = self.claim.take().expect("each round begins with a claim");
@@ -236,7 +237,7 @@ impl Offloader {
         }
 
         let next = Manifest { topic: placement.topic.clone(), ..tier.next_manifest(uploaded) };
-        let condition = mutated!("manifest-is-overwritten", PutCondition::Matches(version), PutCondition::Always);
+        let condition = PutCondition::Matches(version);
         let written = self.remote.write_manifest(&placement.folder, &next, condition).await;
         sometimes!(written.is_err(), "a write of a manifest failed");
         let version = written?;
@@ -250,6 +251,10 @@ impl Offloader {
     }
 
     /// Returns the due segments whose records are final: committed, decided by their transactions, and safe from a power loss.
+    #[mutant(
+        "unstable-records-are-copied",
+        log.last_stable_offset(replica.state.high_watermark()) => log.log_end_offset()
+    )]
     fn copyable_segments(&self) -> Result<Vec<LocalSegment>, OffloadError> {
         let mut replica = self.lock()?;
         let mut due = replica.due_segments();
@@ -258,11 +263,7 @@ impl Offloader {
         }
 
         let log = &replica.log;
-        let stable = mutated!(
-            "unstable-records-are-copied",
-            log.last_stable_offset(replica.state.high_watermark()),
-            log.log_end_offset()
-        );
+        let stable = log.last_stable_offset(replica.state.high_watermark());
         due.retain(|segment| segment.end_offset <= stable.min(log.recovery_point()));
         Ok(due)
     }

@@ -10,7 +10,7 @@ use crate::partition::rejection::FetchRejection;
 use protocol::ids::{LeaderEpoch, Offset, WallMillis};
 use runtime::disk::DiskWork;
 use runtime::time::{self, Instant};
-use runtime::{disk, mutated, sometimes};
+use runtime::{disk, mutant, sometimes};
 use std::ops::ControlFlow;
 use std::time::Duration;
 use storage::ReadError;
@@ -246,12 +246,13 @@ impl Replica {
     }
 
     /// Checks that this replica may answer, and returns the offset after the last record that `origin` may see.
+    #[mutant("follower-refuses-debugger", origin != LookupOrigin::Debugger => true)]
     fn check_lookup(
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
         origin: LookupOrigin,
     ) -> Result<Offset, FetchError> {
-        let leader_only = mutated!("follower-refuses-debugger", origin != LookupOrigin::Debugger, true);
+        let leader_only = origin != LookupOrigin::Debugger;
         self.state.check_epoch(current_leader_epoch, leader_only)?;
         let high_watermark = self.state.high_watermark();
         let LookupOrigin::Client(isolation) = origin else { return Ok(self.state.log_end_offset()) };
@@ -268,10 +269,9 @@ impl Replica {
         }
     }
 
+    #[mutant("new-leader-lists-stale-offset", self.state.has_stale_high_watermark() => false)]
     fn check_high_watermark_is_current(&self, offset: Offset, origin: LookupOrigin) -> Result<(), FetchRejection> {
-        if matches!(origin, LookupOrigin::Client(_))
-            && mutated!("new-leader-lists-stale-offset", self.state.has_stale_high_watermark(), false)
-        {
+        if matches!(origin, LookupOrigin::Client(_)) && self.state.has_stale_high_watermark() {
             return Err(FetchRejection::OffsetNotAvailable { offset, high_watermark: self.state.high_watermark() });
         }
         Ok(())

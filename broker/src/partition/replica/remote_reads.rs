@@ -10,7 +10,7 @@ use crate::remote_storage::downloads::{RemoteMiss, RemoteRecords};
 use crate::remote_storage::{RemoteError, RemoteWait};
 use protocol::ids::{LeaderEpoch, Offset, WallMillis};
 use runtime::time::{self, Instant};
-use runtime::{mutated, sometimes};
+use runtime::{mutant, sometimes};
 use std::ops::Range;
 use storage::LogSlice;
 use storage::log::TimestampAndOffset;
@@ -62,10 +62,9 @@ impl Replica {
     }
 
     /// Returns the end of a leader epoch that only the remote tier can have, if that is loaded.
+    #[mutant("remote-epochs-are-forgotten", self.precedes_local_log(leader_epoch) => false)]
     pub(super) fn remote_epoch_end(&self, leader_epoch: LeaderEpoch) -> Option<EpochEnd> {
-        let tier = self
-            .tier()
-            .filter(|_| mutated!("remote-epochs-are-forgotten", self.precedes_local_log(leader_epoch), false))?;
+        let tier = self.tier().filter(|_| self.precedes_local_log(leader_epoch))?;
         let end = tier.epochs().end_offset_for(leader_epoch, self.state.log_end_offset())?;
         Some(EpochEnd { leader_epoch: end.leader_epoch, end_offset: end.end_offset })
     }
@@ -104,6 +103,7 @@ impl Partition {
 
     /// Continues a lookup by timestamp that has found `local` in the local log. In this order, it misses no segment that
     /// is offloaded meanwhile.
+    #[mutant("lookup-skips-remote-tier", offsets.is_empty() => true)]
     pub(super) async fn search_remote(
         &self,
         timestamp: Option<WallMillis>,
@@ -117,7 +117,7 @@ impl Partition {
             replica.check_no_gap().map_err(|_| FetchRejection::RemoteUnavailable)?;
             (start..replica.first_local_offset(), replica.loaded_tier().cloned())
         };
-        if mutated!("lookup-skips-remote-tier", offsets.is_empty(), true) {
+        if offsets.is_empty() {
             return Ok(local);
         }
 

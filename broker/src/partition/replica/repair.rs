@@ -13,7 +13,7 @@ use protocol::internal::{
     CompactionState, DamageReport, LogCondition, LogDescription, RepairStatus, ReplicaReadResponse,
 };
 use runtime::disk::{DiskWork, Stalled};
-use runtime::{mutated, observe, rand, reachable};
+use runtime::{mutant, observe, rand, reachable};
 use std::ops::Range;
 use storage::{LogError, LogSlice, ReadError};
 
@@ -110,6 +110,8 @@ impl Replica {
 
     /// Returns `None` if the log lacks a tombstone or marker that has expired on the leader, or if its cleaner has
     /// removed records in favour of later ones that an unclean election has lost.
+    #[mutant("follower-keeps-overcompacted-log", lacks_records => false)]
+    #[mutant("follower-skips-expired-tombstone", continued => Some(own), 3 of 3)]
     fn continued_compaction(&self, leader: CompactionState) -> Option<CompactionState> {
         let own = self.log.compaction_state();
         let end = self.log.log_end_offset();
@@ -121,10 +123,10 @@ impl Replica {
 
         let is_compacted_ahead = own.compacted_below > end && !is_empty;
         let lacks_records = is_compacted_ahead && self.may_be_last_copy() && !own.is_confirmed_by(leader);
-        if mutated!("follower-keeps-overcompacted-log", lacks_records, false) {
+        if lacks_records {
             return None;
         }
-        mutated!("follower-skips-expired-tombstone", continued, Some(own))
+        continued
     }
 
     /// Acts on the end of a repair, after a verified copy has replaced the log.

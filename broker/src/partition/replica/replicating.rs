@@ -13,7 +13,7 @@ use protocol::error_code::ErrorCode;
 use protocol::ids::{LeaderEpoch, Offset};
 use protocol::internal::{CompactionState, LogStart};
 use protocol::record_batch::{BatchError, batches};
-use runtime::{mutated, observe, reachable, sometimes, task};
+use runtime::{mutant, observe, reachable, sometimes, task};
 use storage::{AppendError, LogError, StrayKind};
 
 /// One partition's data in the leader's fetch response.
@@ -196,9 +196,10 @@ impl Replica {
         Ok(ReplicationResult { is_current: true, flush: self.flush_if_needed(before), pending_sync: None })
     }
 
+    #[mutant("follower-takes-offloaded-for-deleted", data.offloaded_start => None)]
     fn follow_log_start(&mut self, data: &LeaderData<'_>) -> Result<(), LogError> {
         let end = self.state.log_end_offset();
-        let offloaded_start = mutated!("follower-takes-offloaded-for-deleted", data.offloaded_start, None);
+        let offloaded_start = data.offloaded_start;
         let leader_start = offloaded_start.unwrap_or(LogStart::at(data.log_start_offset));
         self.set_log_start(self.state.log_start().following(leader_start, end));
 
@@ -239,6 +240,7 @@ impl Replica {
     }
 
     /// Truncates the log of a follower that is at `position`, and quarantines nothing.
+    #[mutant("truncate-to-hw", offset => offset.min(high_watermark), in self.log.truncate_to(offset))]
     fn apply_truncation(
         &mut self,
         position: &FollowerPosition,
@@ -253,9 +255,7 @@ impl Replica {
         }
         let done = match truncation {
             Truncation::None => return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() }),
-            Truncation::To(offset) => {
-                self.log.truncate_to(mutated!("truncate-to-hw", offset, offset.min(high_watermark)))
-            }
+            Truncation::To(offset) => self.log.truncate_to(offset),
             // The replica may be elected before the leader sends its producer state, so keep the state of committed
             // batches. After an unclean election that is unsafe: the leader may have had other batches at these
             // offsets.

@@ -15,7 +15,7 @@ use crate::partition::update::PartitionUpdate;
 use collections::SortedSet;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use runtime::sync::oneshot;
-use runtime::{buggify, mutated, observe, rand, sometimes, task, time};
+use runtime::{buggify, mutant, observe, rand, sometimes, task, time};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::{LogConfig, SyncTask};
@@ -130,8 +130,9 @@ impl Replica {
     }
 
     /// Starts a leader epoch. `was_elected` says whether this replica was elected in the last one that it knew.
+    #[mutant("follower-removal-fails-produce", was_elected => false)]
     fn on_elected(&mut self, leader_epoch: LeaderEpoch, was_elected: bool) -> UpdateResult {
-        if mutated!("follower-removal-fails-produce", was_elected, false) {
+        if was_elected {
             self.continue_leading(leader_epoch);
         } else {
             self.step_down();
@@ -218,11 +219,12 @@ impl Replica {
     }
 
     /// Fails all delayed produces when the leadership ends, even if their batches are in the log (Redpanda #3003).
+    #[mutant("ack-after-stepdown", Err(AckError::NotLeader) => Ok(()))]
     pub(super) fn step_down(&mut self) {
         self.transactions.step_down();
         let has_produces = self.purgatory.has_produces();
         sometimes!(has_produces, "a produce with acks=all waited when its leader stepped down");
-        self.complete_delayed(mutated!("ack-after-stepdown", Err(AckError::NotLeader), Ok(())));
+        self.complete_delayed(Err(AckError::NotLeader));
     }
 
     /// Re-evaluates the high watermark and ISR expansion after their inputs may have changed.

@@ -21,7 +21,7 @@ use protocol::ids::Offset;
 use protocol::internal::{LogStart, RemoteTierReport};
 use runtime::sync::{Notify, shutdown};
 use runtime::task::JoinHandle;
-use runtime::{mutated, observe, sometimes};
+use runtime::{mutant, observe, sometimes};
 use std::sync::Arc;
 use storage::remote::{LocalSegment, Manifest, ObjectId, RemoteTier};
 use storage::{LogError, ProducerState};
@@ -44,13 +44,14 @@ impl Replica {
     }
 
     /// Returns the first retained offset of either tier, or `None` if that takes a manifest which this replica lacks.
+    #[mutant("unloaded-leader-starts-locally", is_all_local => true)]
     pub(super) fn log_start_offset(&self) -> Option<Offset> {
         let local = self.state.local_start_offset();
         match self.tier() {
             Some(tier) => Some(tier.log_start_offset()),
             None => {
                 let is_all_local = !self.is_tiered() || self.state.offloaded_start().is_none();
-                mutated!("unloaded-leader-starts-locally", is_all_local, true).then_some(local)
+                is_all_local.then_some(local)
             }
         }
     }
@@ -98,6 +99,7 @@ impl Replica {
 
     /// Returns whether this replica is about to lead without being sure to have all committed records: it has no record
     /// from after an unclean election from which the partition is still recovering, or its topic was just restored.
+    #[mutant("unclean-leader-ignores-manifest", is_unclean || is_restored => false)]
     fn may_lack_committed_records(&self) -> bool {
         let image = self.context.image.get();
         let (ReplicaRole::BecomingLeader(_), Some(partition)) = (self.state.role(), image.partition(self.id)) else {
@@ -108,7 +110,7 @@ impl Replica {
             && self.log.epoch_for(end.plus(-1)) < partition.unclean_epoch;
         let is_restored = end == Offset::ZERO
             && RestoreSource::of(&image, &self.topic).is_some_and(|source| source.has(self.id.partition));
-        mutated!("unclean-leader-ignores-manifest", is_unclean || is_restored, false)
+        is_unclean || is_restored
     }
 
     /// Starts or ends the session after a change of the role or the configuration.
@@ -292,6 +294,7 @@ impl Replica {
 
     /// Deletes the committed records below `before` from both tiers. Returns `None` once the manifest says so, and until
     /// then what to wait for before the next call.
+    #[mutant("deletion-skips-manifest", tier.is_deleted_below(before) => true)]
     pub(super) fn delete_from_tiers(&mut self, before: Offset) -> Result<Option<RemoteWait>, DeleteRecordsError> {
         if before > self.state.high_watermark() {
             return Err(DeleteRecordsError::NotLeader);
@@ -306,8 +309,7 @@ impl Replica {
             self.delete_below(before);
         }
         let session = self.remote.as_ref().ok_or(DeleteRecordsError::NotLeader)?;
-        let is_stored =
-            self.tier().is_some_and(|tier| mutated!("deletion-skips-manifest", tier.is_deleted_below(before), true));
+        let is_stored = self.tier().is_some_and(|tier| tier.is_deleted_below(before));
         Ok((!is_stored).then(|| session.request_progress()))
     }
 

@@ -20,7 +20,7 @@ use crate::partition::transactions::GuardKey;
 use protocol::ids::{CoordinatorEpoch, LeaderEpoch, Offset};
 use protocol::record_batch::{BatchHeader, EndTransactionMarker};
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion};
-use runtime::{mutated, reachable, sometimes};
+use runtime::{mutant, reachable, sometimes};
 use std::sync::Arc;
 use storage::producer_state::{AppendDecision, AppendSource, ProducerError};
 
@@ -159,6 +159,7 @@ impl Replica {
     ///
     /// # Errors
     /// See [`AppendError`].
+    #[mutant("late-marker-of-same-epoch", decided_at => decided_at.filter(|_| !version.bumps_epoch()))]
     pub fn append_marker(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -167,8 +168,7 @@ impl Replica {
         let TransactionMarker { producer, result, coordinator_epoch, version, decided_at } = *marker;
         let mut batch = EndTransactionMarker { result, coordinator_epoch }.to_batch(producer, wall_now()).to_vec();
         let header = BatchHeader::parse(&batch).expect("an encoded marker has a header");
-        let order = mutated!("late-marker-of-same-epoch", decided_at, decided_at.filter(|_| !version.bumps_epoch()))
-            .map(|offset| (coordinator_epoch, offset));
+        let order = decided_at.map(|offset| (coordinator_epoch, offset));
         self.check_append_in_epoch(leader_epoch)?;
         if let Some(offset) = order.and_then(|order| self.transactions.appended_marker(producer.id, order)) {
             let is_open = self.log.producers().has_open_transaction(producer);
@@ -211,11 +211,12 @@ impl Replica {
     }
 
     /// Checks that the batch continues an open transaction, or has a valid guard.
+    #[mutant("hanging-txn", is_open => true)]
     fn check_guard(&self, header: &BatchHeader, guard: Option<&VerificationGuard>) -> Result<(), AppendRejection> {
         let producer = ProducerIdAndEpoch::of_batch(header);
         let is_open = self.log.producers().has_open_transaction(producer);
         match guard {
-            _ if mutated!("hanging-txn", is_open, true) => Ok(()),
+            _ if is_open => Ok(()),
             Some(guard) if guard.leader_epoch != self.state.leader_epoch() => Err(AppendRejection::NotLeader),
             Some(guard) if guard.key.0 == producer && self.transactions.is_valid(guard.key) => Ok(()),
             Some(_) => {

@@ -6,7 +6,7 @@ use super::fetching::{FetchError, LogReadResult};
 use protocol::ids::Offset;
 use protocol::record_batch::BatchHeader;
 use runtime::disk::DiskWork;
-use runtime::{disk, mutated};
+use runtime::{disk, mutant};
 use storage::log::InvalidSlice;
 use storage::{LogError, LogSlice, ReadError};
 
@@ -67,12 +67,11 @@ impl Partition {
     /// A follower also copies the records, because it may truncate at any time. A leader keeps `sendfile`, with the
     /// remaining risk that [`disk::PinMode::ZeroCopy`] describes.
     #[must_use]
+    #[mutant("truncated-while-sent", !slice.is_empty() => false)]
     pub fn pin(&self, fetched: &mut LogReadResult) -> bool {
         let Some(LogSlice { slice, .. }) = &mut fetched.records else { return true };
         // The pin was taken under the lock, so it also notices a truncation that the summary does not show yet.
-        if let Some(pinned) =
-            fetched.pinned.take().filter(|_| mutated!("truncated-while-sent", !slice.is_empty(), false))
-        {
+        if let Some(pinned) = fetched.pinned.take().filter(|_| !slice.is_empty()) {
             slice.file = pinned;
         }
         self.summary().log_generation == fetched.generation && self.is_responsive()

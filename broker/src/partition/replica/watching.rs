@@ -2,7 +2,7 @@
 
 use super::Replica;
 use crate::partition::idle::{ChangedReplicas, IdleCondition, IdleWatch, Watcher};
-use runtime::{mutated, reachable};
+use runtime::{mutant, reachable};
 use std::sync::Arc;
 
 impl Replica {
@@ -19,10 +19,11 @@ impl Replica {
         Some(watch)
     }
 
+    #[mutant("idle-partition-ignores-deletion", self.state.local_start_offset() == *log_start_offset => true)]
     fn is_idle(&self, condition: &IdleCondition) -> bool {
         match condition {
             IdleCondition::Leader { fetch, leader_epoch, log_start_offset, offloaded_start } => {
-                mutated!("idle-partition-ignores-deletion", self.state.local_start_offset() == *log_start_offset, true)
+                self.state.local_start_offset() == *log_start_offset
                     && self.state.offloaded_start().map(|start| start.offset) == *offloaded_start
                     && self.state.is_idle_for(fetch, *leader_epoch)
             }
@@ -43,11 +44,12 @@ impl Replica {
     }
 
     /// Ends the watches that were dropped, or whose condition no longer holds. Runs before each release of the lock.
+    #[mutant("idle-partition-never-wakes", self.is_idle(watcher.condition()) => true)]
     pub(super) fn end_watches(&mut self) {
         let mut index = 0;
         while let Some(watcher) = self.watchers.get(index) {
             let is_watched = watcher.is_watched();
-            if is_watched && mutated!("idle-partition-never-wakes", self.is_idle(watcher.condition()), true) {
+            if is_watched && self.is_idle(watcher.condition()) {
                 index += 1;
                 continue;
             }

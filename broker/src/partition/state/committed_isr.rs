@@ -15,11 +15,23 @@ use super::{PartitionState, ReplicaRole};
 use crate::partition::isr::{IsrProposal, IsrResponse};
 use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
-use runtime::mutated;
+use runtime::mutant;
 
 impl PartitionState {
     /// Applies the response to a proposal (`Partition.submitAlterPartition`), and returns whether the proposal must be
     /// sent again. The caller must then call [`Self::reevaluate`].
+    #[mutant("isr-change-waits-for-metadata", committed => None, in let Some(committed) = committed)]
+    #[mutant("isr-change-before-metadata", committed.min_isr => 1)]
+    #[mutant(
+        "rejection-keeps-partition-epoch",
+        committed.partition_epoch
+            => if response.error == ErrorCode::IneligibleReplica {
+                committed.partition_epoch.next()
+            } else {
+                committed.partition_epoch
+            },
+        4 of 4
+    )]
     pub fn on_isr_response(&mut self, proposal: &IsrProposal, response: &IsrResponse, now: MonotonicMillis) -> bool {
         let ReplicaRole::Leader(progress) = &mut self.role else { return false };
         let committed = response.committed.as_ref().filter(|committed| {
@@ -27,20 +39,12 @@ impl PartitionState {
                 && committed.partition_epoch >= self.partition_epoch
                 && progress.is_valid_isr(&committed.isr)
         });
-        if let Some(committed) = mutated!("isr-change-waits-for-metadata", committed, None) {
+        if let Some(committed) = committed {
             if committed.partition_epoch > self.partition_epoch {
-                self.min_isr_ahead = Some(mutated!("isr-change-before-metadata", committed.min_isr, 1));
+                self.min_isr_ahead = Some(committed.min_isr);
             }
             self.partition_epoch = committed.partition_epoch;
-            let passed = mutated!(
-                "rejection-keeps-partition-epoch",
-                committed.partition_epoch,
-                if response.error == ErrorCode::IneligibleReplica {
-                    committed.partition_epoch.next()
-                } else {
-                    committed.partition_epoch
-                }
-            );
+            let passed = committed.partition_epoch;
             progress.commit(passed, committed.isr.clone());
         }
         if response.error == ErrorCode::IneligibleReplica {

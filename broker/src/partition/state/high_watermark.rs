@@ -12,10 +12,17 @@
 use super::PartitionState;
 use crate::partition::isr::BrokerLookup;
 use protocol::ids::{MonotonicMillis, Offset};
+use runtime::mutant;
 
 impl PartitionState {
     /// Commits the records that enough replicas have, and returns the high watermark if it advanced
     /// (`Partition.maybeIncrementLeaderHW`).
+    #[mutant(
+        "hw-waits-for-first-append",
+        self.high_watermark >= self.log_end_offset
+            => self.high_watermark.max(progress.epoch_start()) >= self.log_end_offset
+    )]
+    #[mutant("hw-below-minisr", progress.isr().len() < self.effective_min_isr() => false)]
     pub(super) fn advance_high_watermark(
         &mut self,
         now: MonotonicMillis,
@@ -24,18 +31,14 @@ impl PartitionState {
         // Only the leader commits records, and only it knows the followers' progress.
         let progress = self.follower_progress()?;
 
-        let is_all_committed = runtime::mutated!(
-            "hw-waits-for-first-append",
-            self.high_watermark >= self.log_end_offset,
-            self.high_watermark.max(progress.epoch_start()) >= self.log_end_offset
-        );
+        let is_all_committed = self.high_watermark >= self.log_end_offset;
         if is_all_committed {
             return None;
         }
 
         // Below `min.insync.replicas`, nothing is committed: a record would have too few copies. The replicas that
         // have just left the ISR thus keep all committed records, and can still be elected (KIP-966, KAFKA-15583).
-        if runtime::mutated!("hw-below-minisr", progress.isr().len() < self.effective_min_isr(), false) {
+        if progress.isr().len() < self.effective_min_isr() {
             return None;
         }
 

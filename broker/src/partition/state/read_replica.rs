@@ -10,6 +10,7 @@
 
 use super::{FetchOrigin, FetchPosition, FetchRejection, FollowerPosition, PartitionState, ReplicaRole};
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset};
+use runtime::mutant;
 use std::time::Duration;
 
 impl PartitionState {
@@ -17,27 +18,27 @@ impl PartitionState {
     ///
     /// # Errors
     /// As for [`Self::check_epoch`].
-    pub fn check_position(&self, position: &FetchPosition, reader: &FetchOrigin) -> Result<(), FetchRejection> {
-        let leader_only = !matches!(reader, FetchOrigin::Consumer { leader_only: false, .. });
-        let requested = runtime::mutated!(
-            "unfenced-fetch",
-            position.current_leader_epoch,
-            position
+    #[mutant(
+        "unfenced-fetch",
+        position.current_leader_epoch
+            => position
                 .current_leader_epoch
                 .filter(|epoch| *epoch == self.leader_epoch || !matches!(reader, FetchOrigin::Follower(_)))
-        );
+    )]
+    pub fn check_position(&self, position: &FetchPosition, reader: &FetchOrigin) -> Result<(), FetchRejection> {
+        let leader_only = !matches!(reader, FetchOrigin::Consumer { leader_only: false, .. });
+        let requested = position.current_leader_epoch;
         self.check_epoch(requested, leader_only)
     }
 
     /// Renews the lease as of `at`, or revokes it, for the response to a fetch from `sent`. `committed` is the leader's
     /// high watermark, or `None` if the leader did not accept the position.
+    #[mutant("lagging-follower-keeps-lease", committed <= sent.fetch_offset => true)]
     pub fn on_leader_response(&mut self, sent: &FollowerPosition, committed: Option<Offset>, at: MonotonicMillis) {
         if matches!(self.role, ReplicaRole::Follower) && sent.leader_epoch == self.leader_epoch {
             // The leader has compared only the records below the fetch offset.
             let is_compared = (self.high_watermark..=self.log_end_offset).contains(&sent.fetch_offset);
-            let is_complete = committed.is_some_and(|committed| {
-                runtime::mutated!("lagging-follower-keeps-lease", committed <= sent.fetch_offset, true)
-            });
+            let is_complete = committed.is_some_and(|committed| committed <= sent.fetch_offset);
             self.lease_renewed_at = (is_compared && is_complete).then_some(at);
         }
     }
@@ -55,9 +56,9 @@ impl PartitionState {
     }
 
     /// Returns whether this replica leads, or has a lease that has not expired.
+    #[mutant("lease-never-expires", Duration::from_millis(now.since(at)) <= self.lag_max => true)]
     pub fn serves_consumers(&self, now: MonotonicMillis) -> bool {
-        let lasts =
-            |at| runtime::mutated!("lease-never-expires", Duration::from_millis(now.since(at)) <= self.lag_max, true);
+        let lasts = |at| Duration::from_millis(now.since(at)) <= self.lag_max;
         self.is_elected() || self.lease_renewed_at.is_some_and(lasts)
     }
 
@@ -65,6 +66,11 @@ impl PartitionState {
     /// leader in the consumer's leader epoch (`ReplicaManager.findPreferredReadReplica`).
     ///
     /// The follower must have half of its lease left. A fetch shows that the response to the one before has arrived.
+    #[mutant(
+        "redirect-outside-isr",
+        in_sync
+            => in_sync.or(candidates.iter().copied().find(|id| self.replicas.contains(id) && !self.isr().contains(id)))
+    )]
     pub fn preferred_read_replica(
         &self,
         position: &FetchPosition,
@@ -80,10 +86,6 @@ impl PartitionState {
         };
         let leased: Vec<BrokerId> = candidates.iter().copied().filter(has_lease).collect();
         let in_sync = progress.most_caught_up(&leased, position.fetch_offset);
-        runtime::mutated!(
-            "redirect-outside-isr",
-            in_sync,
-            in_sync.or(candidates.iter().copied().find(|id| self.replicas.contains(id) && !self.isr().contains(id)))
-        )
+        in_sync
     }
 }

@@ -3,6 +3,7 @@
 use super::{PartitionState, ReplicaRole};
 use protocol::ids::Offset;
 use protocol::internal::LogStart;
+use runtime::mutant;
 
 impl PartitionState {
     /// Returns what this replica knows of the start of the log in both tiers.
@@ -21,6 +22,7 @@ impl PartitionState {
     }
 
     /// Records that the log of an elected replica is now empty, and starts at `offset`. All earlier records were committed.
+    #[mutant("hw-below-local-start", offset => self.high_watermark, in self.high_watermark = offset)]
     pub fn on_history_adopted(&mut self, offset: Offset) {
         let ReplicaRole::BecomingLeader(progress) = &mut self.role else {
             panic!("the log restarts at {offset} in role {:?}", self.role)
@@ -29,7 +31,7 @@ impl PartitionState {
         self.log_start.offset = self.log_start.offset.min(offset);
         self.local_start_offset = offset;
         self.log_end_offset = offset;
-        self.high_watermark = runtime::mutated!("hw-below-local-start", offset, self.high_watermark);
+        self.high_watermark = offset;
         self.unflushed_from = None;
         self.assert_invariants();
     }

@@ -9,7 +9,7 @@ use crate::replica_manager::{ReplicaManager, peers::Peers, repairs::RETRY_BACKOF
 use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use protocol::internal::{CompactionState, LogDescription, RepairStatus, ReplicaReadResponse};
 use protocol::record_batch::BatchHeader;
-use runtime::{mutated, rand, sometimes, time};
+use runtime::{mutant, rand, sometimes, time};
 use std::ops::Range;
 use storage::{Log, directory, log::hole_batch};
 
@@ -52,6 +52,7 @@ impl FutureLog<'_> {
 
     /// Copies up to the log end offset at the time of the call: under load the copy would never reach a later one.
     /// While the log `is_frozen`, producers are waiting, so the copy waits for nothing.
+    #[mutant("deletion-aborts-move", own.log.offsets.start => self.origin.log.offsets.start)]
     pub async fn catch_up(&mut self, is_frozen: bool) -> Result<(), MoveError> {
         let mut target = self.partition.lock()?.state().log_end_offset();
         let mut has_waited = false;
@@ -66,7 +67,7 @@ impl FutureLog<'_> {
                 return Err(MoveError::Cancelled);
             }
             // Retention and DeleteRecords may overtake the copy.
-            let start = mutated!("deletion-aborts-move", own.log.offsets.start, self.origin.log.offsets.start);
+            let start = own.log.offsets.start;
             if self.position.offset <= start {
                 self.position = CopyPosition::at(start);
             }
@@ -254,6 +255,7 @@ impl FutureLog<'_> {
     }
 
     /// Starts the log at `offset`, with the state of the earlier producers, if nothing is copied yet.
+    #[mutant("move-forgets-producers", producers => storage::ProducerState::new(offset), 1 of 2)]
     async fn start_at(&mut self, offset: Offset) -> Result<(), MoveError> {
         if self.position.compaction.is_none() && self.log.log_end_offset() != offset {
             let producers = {
@@ -261,7 +263,7 @@ impl FutureLog<'_> {
                 self.producers_taken_at = replica.state().log_end_offset();
                 replica.log().producers_below(offset)
             };
-            let producers = mutated!("move-forgets-producers", producers, storage::ProducerState::new(offset));
+            let producers = producers;
             self.log.truncate_fully_with_producers(producers)?.await?;
         }
         Ok(())

@@ -8,6 +8,7 @@
 //! is damaged there, the repair waits for an operator. Accepting the loss joins the logs anyway: a deleted key may then
 //! return, and a transaction may lose its marker.
 
+use instrumentation::mutant;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use protocol::internal::{CompactionState, LogDescription};
 use std::ops::Range;
@@ -29,13 +30,14 @@ impl Source {
 
     /// Returns what the log of another replica can supply to a copy of `own`. `unclean_epoch` is the leader epoch of
     /// the partition's last unclean election.
+    #[mutant("repair-ignores-leader-epochs", common_end(log, own) => log.offsets.end)]
     pub fn peer(
         broker: BrokerId,
         log: &LogDescription,
         own: &LogDescription,
         unclean_epoch: Option<LeaderEpoch>,
     ) -> Self {
-        let end = instrumentation::mutated!("repair-ignores-leader-epochs", common_end(log, own), log.offsets.end);
+        let end = common_end(log, own);
         // Its cleaner may have removed records in favour of later ones that the election has lost.
         let may_lack_records = log.agreed_epoch < unclean_epoch && log.compaction.compacted_below > end;
         Self::within(broker, log, if may_lack_records { end..end } else { log.offsets.start..end })
@@ -125,10 +127,11 @@ impl CopyPosition {
     }
 
     /// Returns the state of the copy once it continues from `source`, or `None` if it must not.
+    #[mutant("repair-keeps-compacted-prefix", continued => continued.or(Some(own)))]
     pub fn continued_from(&self, source: &Source) -> Option<CompactionState> {
         let own = self.compaction.unwrap_or_default();
         let continued = own.continued_from(source.compaction, self.offset, self.compaction.is_none());
-        instrumentation::mutated!("repair-keeps-compacted-prefix", continued, continued.or(Some(own)))
+        continued
     }
 }
 
@@ -156,6 +159,7 @@ pub struct CopyPlan<'a> {
 
 impl<'a> CopyPlan<'a> {
     /// Returns the next step of a copy that is not complete yet.
+    #[mutant("repair-accepts-hole", self.accepts_loss => true)]
     pub fn next_step(&self, copy: CopyPosition) -> Step<'a> {
         if let Some((source, to)) = self.first_of_complete_copy(copy) {
             return Step::Copy(source, to);
@@ -163,7 +167,7 @@ impl<'a> CopyPlan<'a> {
         if self.first_of_complete_copy(CopyPosition::at(self.offsets.start)).is_some() {
             return Step::Restart;
         }
-        if !instrumentation::mutated!("repair-accepts-hole", self.accepts_loss, true) {
+        if !self.accepts_loss {
             return Step::Wait;
         }
         let mut to = self.offsets.end;

@@ -37,6 +37,7 @@ use protocol::{
     internal::CompactionState,
     record_batch::{BatchError, BatchHeader, DecompressedBatch, EndTransactionMarker, RecordView, empty_batch},
 };
+use runtime::mutant;
 
 /// The batch that must be retained so that a producer's state can be rebuilt from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,18 +62,16 @@ impl LastRecords {
         Self(producers.iter().map(last).collect())
     }
 
+    #[mutant(
+        "empty-batch-kept-by-sequence",
+        batch.last_offset == header.last_offset() => batch.last_sequence == header.last_sequence()
+    )]
     fn retains(&self, header: &BatchHeader) -> bool {
         match self.0.get(&header.producer_id) {
             Some(LastRecord::Data(batches)) => {
                 // A transaction is compacted only after it has ended, and then its batches are no longer retried.
                 let retained = if header.is_transactional() { 1 } else { usize::MAX };
-                batches.as_slice().iter().rev().take(retained).any(|batch| {
-                    runtime::mutated!(
-                        "empty-batch-kept-by-sequence",
-                        batch.last_offset == header.last_offset(),
-                        batch.last_sequence == header.last_sequence()
-                    )
-                })
+                batches.as_slice().iter().rev().take(retained).any(|batch| batch.last_offset == header.last_offset())
             }
             Some(LastRecord::Marker(epoch)) => header.is_control() && header.producer_epoch == *epoch,
             None => false,
@@ -123,6 +122,8 @@ impl RecordFilter {
     ///
     /// # Errors
     /// If the batch cannot be decoded or rebuilt.
+    #[mutant("marker-key-dedupe", header.is_control() => false, 3 of 4)]
+    #[mutant("tombstone-never-expires", tombstones && is_mapped => false)]
     pub fn apply(
         &self,
         batch: &StoredBatch<'_>,
@@ -153,7 +154,7 @@ impl RecordFilter {
         for record in unpacked.records() {
             let record = record?;
             let offset = header.base_offset.plus(i64::from(record.offset_delta));
-            let is_marker = runtime::mutated!("marker-key-dedupe", header.is_control(), false);
+            let is_marker = header.is_control();
             let keep = !discards && (is_marker || self.should_retain(header, &record, offset, map));
             kept.push(keep);
             if keep {
@@ -173,8 +174,7 @@ impl RecordFilter {
         // A batch has a single delete horizon. If the map covers only part of the batch, some tombstones would expire
         // too early.
         let is_mapped = header.last_offset() <= map.latest() && outcome != Some(Outcome::Unknown);
-        let needs_horizon = runtime::mutated!("tombstone-never-expires", tombstones && is_mapped, false)
-            || (can_discard && header.is_control());
+        let needs_horizon = tombstones && is_mapped || (can_discard && header.is_control());
         runtime::mark!(
             !self.expires && tombstones && needs_horizon && header.delete_horizon().is_none(),
             "a tombstone gets no delete horizon while expiry is suspended"

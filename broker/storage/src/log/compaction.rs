@@ -24,6 +24,7 @@ use protocol::{
     internal::CompactionState,
     record_batch::{BatchHeader, validate_replicated},
 };
+use runtime::mutant;
 use std::{
     ops::Range,
     sync::{Arc, atomic::Ordering},
@@ -136,9 +137,10 @@ impl Log {
     }
 
     /// Returns the last stable offset, which limits compaction because uncommitted records may still be truncated.
+    #[mutant("compacts-above-hw", stable => self.log_end_offset())]
     fn cleanable_below(&self, high_watermark: Offset) -> Offset {
         let stable = self.last_stable_offset(high_watermark).min(self.log_end_offset());
-        runtime::mutated!("compacts-above-hw", stable, self.log_end_offset())
+        stable
     }
 
     fn segment_infos(&self) -> Vec<CleanerSegmentInfo> {
@@ -155,6 +157,7 @@ impl Log {
 
     /// Starts compacting the cleanable range, whether or not compaction is due. Returns `None` if [`Self::cleanable`]
     /// does.
+    #[mutant("tombstone-removed-early", self.config.delete_retention_ms => 0)]
     pub fn begin_compaction(
         &self,
         cleaner: CleanerConfig,
@@ -174,7 +177,7 @@ impl Log {
         };
         let filter = RecordFilter {
             now,
-            delete_retention_ms: runtime::mutated!("tombstone-removed-early", self.config.delete_retention_ms, 0),
+            delete_retention_ms: self.config.delete_retention_ms,
             expires: true,
             first_uncleanable: cleanable.first_uncleanable,
             producers: LastRecords::of(&self.producers),

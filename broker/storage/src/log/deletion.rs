@@ -17,7 +17,7 @@ use crate::{
     segment::{Segment, stem, suffixes},
 };
 use protocol::ids::{Offset, WallMillis};
-use runtime::disk::Disk;
+use runtime::{disk::Disk, mutant};
 use std::{future::Future, io};
 
 /// The suffix of a file that is pending deletion (`LogFileUtils.DELETED_FILE_SUFFIX`).
@@ -38,8 +38,9 @@ impl DeletedFiles {
     ///
     /// # Errors
     /// On an I/O error.
+    #[mutant("deleted-file-stays", &self.0[..] => &self.0[1..])]
     pub fn remove(&self, disk: &Disk) -> Result<(), LogError> {
-        for path in runtime::mutated!("deleted-file-stays", &self.0[..], &self.0[1..]) {
+        for path in &self.0[..] {
             recovery::remove_if_present(disk, path)?;
         }
         Ok(())
@@ -97,6 +98,7 @@ impl Log {
     ///
     /// # Errors
     /// On an I/O error, which takes the log offline.
+    #[mutant("retention-keeps-producer-snapshots", false => true)]
     pub fn delete_segments_below(&mut self, checkpointed: Offset) -> Result<DeletedFiles, LogError> {
         self.check_online()?;
         let count = self.segments_below(checkpointed.min(self.log_start_offset));
@@ -104,11 +106,7 @@ impl Log {
         self.segments_with_aborts = self.segments_with_aborts.split_off(&self.segments[0].base_offset);
         let mut deleted = DeletedFiles::default();
         for segment in &removed {
-            let renamed = self.rename_deleted(
-                segment.base_offset,
-                runtime::mutated!("retention-keeps-producer-snapshots", false, true),
-                &mut deleted,
-            );
+            let renamed = self.rename_deleted(segment.base_offset, false, &mut deleted);
             self.offline_on_error(renamed)?;
             self.durability.dir_changed();
         }

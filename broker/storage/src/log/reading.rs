@@ -17,7 +17,10 @@ use protocol::{
     ids::Offset,
     record_batch::{BatchHeader, HEADER_BYTES, batches, check_crc},
 };
-use runtime::disk::{File, FileSlice};
+use runtime::{
+    disk::{File, FileSlice},
+    mutant,
+};
 use std::{io, ops::Range, sync::Arc};
 
 /// The read size for verification, small enough to stay in a core's cache until the CRC is computed.
@@ -169,6 +172,7 @@ impl LogSlice {
 
     /// No CRC covers a base offset, so `valid` advances past a batch only if it is contiguous with the previous one, or
     /// the next header is consistent with it. Next to a gap the gap index must match too.
+    #[mutant("unchecked-reads", check_crc(&header, bytes) => Ok(()))]
     fn check_against(&self, expected: &SliceMetadata, valid: &mut BatchBoundary) -> Result<(), LogError> {
         expected.before.as_ref().map_or(Ok(()), PreviousBatch::check)?;
         let corrupt = |position, reason: String| corrupt(&self.stem, position, reason);
@@ -197,8 +201,7 @@ impl LogSlice {
             }
             gap_entries.check(&header, at).map_err(|reason| corrupt(at, reason))?;
             let (_, bytes) = read_valid(reader.batch(at), &self.stem, at)?;
-            runtime::mutated!("unchecked-reads", check_crc(&header, bytes), Ok(()))
-                .map_err(|error| corrupt(at, error.to_string()))?;
+            check_crc(&header, bytes).map_err(|error| corrupt(at, error.to_string()))?;
             if header.last_offset_delta < 0 {
                 return Err(corrupt(at, format!("invalid last offset delta {}", header.last_offset_delta)));
             }

@@ -17,7 +17,10 @@ use protocol::{
     ids::{LeaderEpoch, Offset, WallMillis},
     record_batch::{BatchHeader, DecompressedBatch, TimestampType, check_crc},
 };
-use runtime::disk::{File, FileSlice};
+use runtime::{
+    disk::{File, FileSlice},
+    mutant,
+};
 use std::ops::{ControlFlow, Range};
 use std::sync::{
     Arc,
@@ -172,6 +175,10 @@ impl TimestampLookup {
         Ok(found.map_break(|found| found.filter(|found| found.offset < self.bound)).map_continue(|()| self))
     }
 
+    #[mutant(
+        "max-timestamp-at-batch-end",
+        record.timestamp >= header.max_timestamp => record.offset == header.last_offset()
+    )]
     fn scan(&mut self) -> Result<ControlFlow<Option<TimestampAndOffset>>, LogError> {
         let (index, position) = self.next;
         let Some(segment) = self.segments.get(index) else {
@@ -223,13 +230,7 @@ impl TimestampLookup {
                     break;
                 }
                 Target::LargestOfBatch => {
-                    let matches = |record: &TimestampAndOffset| {
-                        runtime::mutated!(
-                            "max-timestamp-at-batch-end",
-                            record.timestamp >= header.max_timestamp,
-                            record.offset == header.last_offset()
-                        )
-                    };
+                    let matches = |record: &TimestampAndOffset| record.timestamp >= header.max_timestamp;
                     return self.find_record(segment, &header, position, matches).map(ControlFlow::Break);
                 }
                 Target::Largest { best }

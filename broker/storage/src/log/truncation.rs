@@ -18,7 +18,7 @@ use crate::{
     segment::{BatchBoundary, BatchLookup, Segment, corrupt, stem, suffixes},
 };
 use protocol::ids::{Offset, WallMillis};
-use runtime::disk::OpenMode;
+use runtime::{disk::OpenMode, mutant};
 
 impl Log {
     /// Removes every batch that contains `offset` or a later one, and the leader epochs that start in that range. An
@@ -31,6 +31,7 @@ impl Log {
     ///
     /// # Errors
     /// On an I/O error, which takes the log offline.
+    #[mutant("epochs-kept-on-truncation", to => Offset(i64::MAX), in self.epochs.truncate_from_end(to))]
     pub fn truncate_to(&mut self, offset: Offset) -> Result<SyncTask, LogError> {
         self.check_online()?;
         let now = WallMillis(runtime::time::wall_now());
@@ -55,7 +56,7 @@ impl Log {
         let to = self.log_end_offset();
         let marked = self.mark_truncated(to);
         self.offline_on_error(marked)?;
-        if self.epochs.truncate_from_end(runtime::mutated!("epochs-kept-on-truncation", to, Offset(i64::MAX))) {
+        if self.epochs.truncate_from_end(to) {
             self.store_epochs();
         }
         self.log_start_offset = self.log_start_offset.min(to);

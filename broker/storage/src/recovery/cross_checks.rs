@@ -10,9 +10,11 @@ use crate::{
     segment::{Segment, corrupt},
 };
 use protocol::{ids::Offset, record_batch::BatchHeader};
+use runtime::mutant;
 
 impl LogLoader {
     /// Reads `leader-epoch-checkpoint`, unless it is missing or its checksum is wrong.
+    #[mutant("epoch-checkpoint-is-trusted", is_trusted => true)]
     pub(super) fn read_epochs(&self) -> Result<Option<LeaderEpochs>, LogError> {
         let path = format!("{}/{EPOCHS_FILE}", self.directory);
         let Some(bytes) = read_if_present(&self.disk, &path)? else { return Ok(None) };
@@ -20,9 +22,7 @@ impl LogLoader {
         // Kafka writes no checksum, and its cleaner removes the batches that show where an epoch starts.
         // It may also have served a log that gregor created.
         let is_trusted = text.split_whitespace().nth(2).map_or(self.is_from_kafka, |epoch| epoch.len() < 10);
-        let epochs = LeaderEpochs::parse(&text).ok().filter(|it| {
-            runtime::mutated!("epoch-checkpoint-is-trusted", is_trusted, true) || it.encode().as_bytes() == bytes
-        });
+        let epochs = LeaderEpochs::parse(&text).ok().filter(|it| is_trusted || it.encode().as_bytes() == bytes);
         if epochs.is_none() {
             tracing::warn!(path, "leader epoch checkpoint has no valid checksum: rebuilding it from the log");
         }

@@ -8,7 +8,7 @@ use protocol::{
     ids::{TopicId, TopicPartition},
     record_batch::crc32c,
 };
-use runtime::disk::Disk;
+use runtime::{disk::Disk, mutant};
 
 /// The name of the file.
 pub(super) const PARTITION_METADATA: &str = "partition.metadata";
@@ -55,6 +55,7 @@ pub(crate) async fn restore_partition_metadata(
 }
 
 /// Reads the topic id from `partition.metadata`, and the partition index from the directory name.
+#[mutant("topic-id-lost-on-restart", topic_id => TopicId::ZERO)]
 pub(crate) fn read_partition_metadata(disk: &Disk, directory: &str) -> Result<TopicPartition, LogError> {
     let path = format!("{directory}/{PARTITION_METADATA}");
     let bytes = disk.read(&path).map_err(|error| LogError::io("read", &path, error))?;
@@ -65,7 +66,7 @@ pub(crate) fn read_partition_metadata(disk: &Disk, directory: &str) -> Result<To
     let Some((_, partition)) = directory::parse_name(directory) else {
         return Err(malformed("the directory name must be <topic>-<partition>"));
     };
-    Ok(TopicPartition { topic_id: runtime::mutated!("topic-id-lost-on-restart", topic_id, TopicId::ZERO), partition })
+    Ok(TopicPartition { topic_id, partition })
 }
 
 /// Returns the topic id in the text of `partition.metadata`, or what is wrong with the text.

@@ -13,7 +13,10 @@ use protocol::{
     ids::{Offset, WallMillis},
     record_batch::{EndTransactionMarker, check_crc},
 };
-use runtime::disk::{Disk, OpenMode};
+use runtime::{
+    disk::{Disk, OpenMode},
+    mutant,
+};
 use std::ops::RangeInclusive;
 
 /// Returns the producer snapshot at `offset`, or `None` if it is missing or unreadable.
@@ -83,6 +86,7 @@ pub(super) fn replay(
     replay_intact(segment, producers, on_aborted)
 }
 
+#[mutant("producer-state-not-rebuilt", header.base_offset < from => true)]
 fn replay_intact(
     segment: &Segment,
     producers: &mut ProducerState,
@@ -98,7 +102,7 @@ fn replay_intact(
         if header.next_offset() > end {
             return Err(corrupt(segment.stem(), position, "the batch overlaps the next one"));
         }
-        if runtime::mutated!("producer-state-not-rebuilt", header.base_offset < from, true) {
+        if header.base_offset < from {
             continue;
         }
         let mut marker = None;

@@ -30,7 +30,7 @@ use protocol::{
     ids::Offset,
     record_batch::{BatchHeader, is_legacy_message},
 };
-use runtime::disk::OpenMode;
+use runtime::{disk::OpenMode, mutant};
 
 /// The assumed maximum size of a message in a legacy format (v0 or v1).
 const LEGACY_BYTES_MAX: u64 = 16 << 20;
@@ -98,6 +98,7 @@ impl LogLoader {
     /// Returns whether a segment may start at `base` after the batches of `previous`. A gap between them is rejected if
     /// it contains an orphaned index file, which indicates a lost segment. Above the recovery point, where data may never
     /// have been durable, the gap index must confirm it.
+    #[mutant("lost-data-as-compaction-gap", is_genuine => true)]
     pub(super) fn is_contiguous(&self, previous: &Segment, base: Offset) -> Result<bool, LogError> {
         let end = previous.end_offset;
         let stem = previous.stem();
@@ -112,7 +113,7 @@ impl LogLoader {
         let is_genuine = (self.is_from_kafka || is_wide) && base <= self.synced_below
             || is_wide
                 && GapIndex::open(&self.disk, stem)?.ends_with(stem, previous.gap_index.last_batch_checksum())?;
-        Ok(runtime::mutated!("lost-data-as-compaction-gap", is_genuine, true))
+        Ok(is_genuine)
     }
 
     /// Returns the offset up to which the log is known to have had synced records. A clean shutdown leaves a producer
@@ -155,6 +156,8 @@ impl LogLoader {
     }
 
     /// Indexes a segment's intact batches and records its damage. Returns whether a torn write ends the log there.
+    #[mutant("last-batch-is-trusted", self.is_last_batch_moved(segment, header) => false)]
+    #[mutant("damage-is-cut", damage.offsets.start >= self.torn_from => true)]
     fn scan_segment(
         &mut self,
         segment: &mut Segment,
@@ -180,7 +183,7 @@ impl LogLoader {
             };
             let is_moved = |header: &BatchHeader| {
                 let is_last = next.is_none() && segment.size + header.size() as u64 == size;
-                is_last && runtime::mutated!("last-batch-is-trusted", self.is_last_batch_moved(segment, header), false)
+                is_last && self.is_last_batch_moved(segment, header)
             };
             let (mut damage, reason) = match scanner.next().map_err(failed)? {
                 None if is_complete()? => break false,
@@ -211,7 +214,7 @@ impl LogLoader {
             if ends_log {
                 damage.offsets.end = self.synced_end();
             }
-            let is_unsynced = runtime::mutated!("damage-is-cut", damage.offsets.start >= self.torn_from, true);
+            let is_unsynced = damage.offsets.start >= self.torn_from;
             if is_unsynced || ends_log && damage.offsets.is_empty() {
                 tracing::warn!(path, position = segment.size, reason, "log recovery found a torn write");
                 break true;

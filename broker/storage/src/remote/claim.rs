@@ -14,7 +14,7 @@
 use super::Manifest;
 use crate::leader_epochs::LeaderEpochs;
 use protocol::ids::{LeaderEpoch, Offset, TopicId};
-use runtime::mutated;
+use runtime::mutant;
 use std::ops::Range;
 
 /// The offsets and the leader epochs of a leader's local log. The last epoch is its own.
@@ -82,19 +82,21 @@ impl Claimant {
     }
 
     /// A restored topic takes the manifest over from a topic with earlier leader epochs, which can never take it back.
+    #[mutant("stale-leader-claims-manifest", manifest.leader_epoch <= self.leader_epoch => true)]
     fn may_replace(&self, manifest: &Manifest) -> bool {
         if manifest.topic.id == self.topic_id {
-            mutated!("stale-leader-claims-manifest", manifest.leader_epoch <= self.leader_epoch, true)
+            manifest.leader_epoch <= self.leader_epoch
         } else {
             manifest.leader_epoch < self.first_epoch
         }
     }
 
     /// Returns the offset up to which the log agrees with the retained records of the manifest.
+    #[mutant("diverged-log-beats-store", !has_records => true)]
     fn shared_end(&self, manifest: &Manifest) -> Offset {
         let local = &self.local;
         let has_records = !manifest.objects.is_empty() && manifest.end_offset() > self.log_start_offset;
-        if mutated!("diverged-log-beats-store", !has_records, true) {
+        if !has_records {
             return local.offsets.end;
         }
 

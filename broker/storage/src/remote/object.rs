@@ -8,7 +8,7 @@ use crate::producer_state::{AbortedTransaction, ProducerState};
 use bytes::Bytes;
 use protocol::ids::{Offset, ProducerId, WallMillis};
 use protocol::record_batch::{batches, check_crc, crc32c};
-use runtime::mutated;
+use runtime::mutant;
 use serde::{Deserialize, Serialize};
 use std::{ops::Range, sync::Arc};
 
@@ -165,11 +165,11 @@ impl ObjectIndex {
     }
 
     /// Like [`crate::Log::aborted_transactions`], with the producer id and the first offset of each.
+    #[mutant("remote-read-omits-later-abort", has_begun => aborted.last_offset < offsets.end)]
     pub fn aborted_transactions(&self, offsets: Range<Offset>) -> Vec<(ProducerId, Offset)> {
         let overlaps = |aborted: &&AbortedTransaction| {
             let has_begun = aborted.first_offset < offsets.end;
-            mutated!("remote-read-omits-later-abort", has_begun, aborted.last_offset < offsets.end)
-                && aborted.last_offset >= offsets.start
+            has_begun && aborted.last_offset >= offsets.start
         };
         self.aborted.iter().filter(overlaps).map(|aborted| (aborted.producer_id, aborted.first_offset)).collect()
     }
@@ -180,9 +180,10 @@ impl Block {
     ///
     /// # Errors
     /// `Corrupt` if they are not those of `entry`.
+    #[mutant("unchecked-download", crc32c(&bytes) != entry.checksum => false)]
     pub fn decode(entry: &BlockEntry, bytes: Bytes) -> Result<Self, RemoteFormatError> {
         let is_complete = bytes.len() as u64 == entry.positions.end - entry.positions.start;
-        if !is_complete || mutated!("unchecked-download", crc32c(&bytes) != entry.checksum, false) {
+        if !is_complete || crc32c(&bytes) != entry.checksum {
             return Err(RemoteFormatError::Corrupt);
         }
 

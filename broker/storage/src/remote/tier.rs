@@ -16,7 +16,7 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::retention::{RetentionCandidate, deletable_count};
 use collections::SortedSet;
 use protocol::ids::{Offset, WallMillis};
-use runtime::mutated;
+use runtime::mutant;
 use std::{ops::Range, sync::Arc};
 
 /// What copying and retention depend on, of a segment that has offsets from the local start offset on.
@@ -53,6 +53,7 @@ pub struct RemoteTier {
 impl RemoteTier {
     /// Joins a manifest and a log that [agrees with it](super::Claimant::decide). The log starts at the greater of the
     /// manifest's start and the replica's.
+    #[mutant("log-start-becomes-local-start", known => known.max(local.offsets.start))]
     pub fn new(manifest: Arc<Manifest>, log_start_offset: Offset, local: &LocalHistory) -> Self {
         let mut epochs = manifest.epochs.clone();
         epochs.truncate_from_end(local.offsets.start);
@@ -60,7 +61,7 @@ impl RemoteTier {
             epochs.assign(entry.leader_epoch, entry.start_offset);
         }
         let known = manifest.log_start_offset.max(log_start_offset);
-        let log_start_offset = mutated!("log-start-becomes-local-start", known, known.max(local.offsets.start));
+        let log_start_offset = known;
         Self { manifest, is_claimed: false, log_start_offset, epochs, missing: None }
     }
 
@@ -111,6 +112,7 @@ impl RemoteTier {
 
     /// Compares the `names` in the folder with the manifest. Notes the objects that are missing, and returns those that no
     /// manifest will ever list. No upload or write of this leader may be undecided.
+    #[mutant("failed-copies-stay", id.leader_epoch <= own_epoch => id.leader_epoch < own_epoch)]
     pub fn on_listed(&mut self, names: &[String]) -> Vec<ObjectId> {
         assert!(self.is_claimed, "an earlier leader can still list its objects");
         let stored: SortedSet<ObjectId> = names.iter().filter_map(|name| ObjectId::parse(name)).collect();
@@ -118,8 +120,7 @@ impl RemoteTier {
         self.missing = Some(referenced.difference(&stored).copied().collect());
 
         let own_epoch = self.manifest.leader_epoch;
-        let is_settled =
-            |id: &ObjectId| mutated!("failed-copies-stay", id.leader_epoch <= own_epoch, id.leader_epoch < own_epoch);
+        let is_settled = |id: &ObjectId| id.leader_epoch <= own_epoch;
         stored.difference(&referenced).copied().filter(is_settled).collect()
     }
 
@@ -145,6 +146,10 @@ impl RemoteTier {
 
     /// Applies `retention.ms` and `retention.bytes` to both tiers as to one log. No byte counts twice, so where sizes are
     /// inexact, records stay longer.
+    #[mutant(
+        "copies-count-towards-retention",
+        segment.size.saturating_sub(copied) => segments.iter().map(|local| local.size).sum::<u64>()
+    )]
     pub fn apply_retention(
         &mut self,
         segments: &[LocalSegment],
@@ -158,11 +163,7 @@ impl RemoteTier {
         }
         for segment in segments.iter().filter(|segment| segment.end_offset > self.end_offset()) {
             let copied: u64 = self.objects_from(segment.base_offset).iter().map(|object| object.batch_bytes).sum();
-            let size = mutated!(
-                "copies-count-towards-retention",
-                segment.size.saturating_sub(copied),
-                segments.iter().map(|local| local.size).sum::<u64>()
-            );
+            let size = segment.size.saturating_sub(copied);
             candidates.push(candidate(segment.end_offset, size, segment.largest_timestamp));
         }
 
@@ -174,6 +175,7 @@ impl RemoteTier {
 
     /// Returns the offset below which the local log needs no records. An open transaction stays in it, and so do the
     /// records of a missing object.
+    #[mutant("local-retention-ignores-manifest", copied_below.min(last_stable_offset) => last_stable_offset)]
     pub fn offloadable_below(&self, local_start_offset: Offset, last_stable_offset: Offset) -> Offset {
         let mut missing = self.missing_objects().into_iter().map(|(_, records)| records);
         let copied_below = match missing.find(|records| records.end_offset > local_start_offset) {
@@ -181,11 +183,12 @@ impl RemoteTier {
             None if self.missing.is_some() => self.end_offset(),
             None => self.log_start_offset,
         };
-        mutated!("local-retention-ignores-manifest", copied_below.min(last_stable_offset), last_stable_offset)
+        copied_below.min(last_stable_offset)
     }
 
     /// Returns the closed segments, or their ends, that should be in the store by now (KIP-1241). Each may be copied once
     /// it is flushed and below the last stable offset.
+    #[mutant("newest-segment-is-not-copied", segment.is_active => later_bytes == 0)]
     pub fn due_segments(
         &self,
         segments: &[LocalSegment],
@@ -207,7 +210,7 @@ impl RemoteTier {
             let age_ms = now.0.saturating_sub(segment.largest_timestamp.0).max(0);
             let has_lag = (0..=age_ms).contains(&config.copy_lag_ms)
                 || u64::try_from(config.copy_lag_bytes).is_ok_and(|lag| later_bytes >= lag);
-            let is_open = mutated!("newest-segment-is-not-copied", segment.is_active, later_bytes == 0);
+            let is_open = segment.is_active;
             if is_open || !has_lag || !config.copies {
                 break;
             }
@@ -218,6 +221,11 @@ impl RemoteTier {
 
     /// Returns the next version of the manifest: with the objects that were `uploaded`, and without those that they replace
     /// or that are deleted.
+    #[mutant(
+        "objects-deleted-before-start",
+        self.log_start_offset => next.log_start_offset,
+        in next.log_start_offset = self.log_start_offset
+    )]
     pub fn next_manifest(&self, uploaded: &[RemoteObject]) -> Manifest {
         let mut next = Manifest::clone(&self.manifest);
         next.counter += 1;
@@ -235,7 +243,7 @@ impl RemoteTier {
                 }
             }
         }
-        next.log_start_offset = mutated!("objects-deleted-before-start", self.log_start_offset, next.log_start_offset);
+        next.log_start_offset = self.log_start_offset;
         next.objects.retain(|object| object.end_offset > self.log_start_offset);
 
         let end_offset = next.end_offset();

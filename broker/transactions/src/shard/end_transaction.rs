@@ -22,7 +22,7 @@ use crate::{
     metadata::{TransactionMetadata, TransactionState, first_epoch},
     record::{TransactionRecord, TransactionalId},
 };
-use instrumentation::{mutated, reachable, sometimes};
+use instrumentation::{mutant, reachable, sometimes};
 use protocol::{
     ids::{ProducerId, WallMillis},
     transaction::{ProducerIdAndEpoch, TransactionResult, TransactionVersion},
@@ -47,6 +47,17 @@ impl TransactionShard {
     ///
     /// # Errors
     /// See [`TransactionError`].
+    #[mutant(
+        "delayed-endtxn",
+        request.version
+            => match sent {
+                SentEpoch::Current if is_open || decided == Some(result) => TransactionVersion::V0,
+                _ => request.version,
+            }
+    )]
+    #[mutant("empty-abort-fails", result.is_commit() => true)]
+    #[mutant("commit-after-timeout-is-invalid", TransactionError::EpochBumped => TransactionError::InvalidState)]
+    #[mutant("exhausted-epoch-returned", prepared.next_producer_id => None)]
     pub fn end_transaction(
         &self,
         request: &EndTransaction,
@@ -59,14 +70,7 @@ impl TransactionShard {
         let result = request.result;
         let is_open = state == TransactionState::Ongoing;
         let decided = state.prepared().or(state.completed());
-        let version = mutated!(
-            "delayed-endtxn",
-            request.version,
-            match sent {
-                SentEpoch::Current if is_open || decided == Some(result) => TransactionVersion::V0,
-                _ => request.version,
-            }
-        );
+        let version = request.version;
         match sent {
             SentEpoch::Current if is_open => {
                 sometimes!(result.is_commit() && version.bumps_epoch(), "producer commits with an epoch bump");
@@ -75,7 +79,7 @@ impl TransactionShard {
                 sometimes!(!result.is_commit() && !version.bumps_epoch(), "producer aborts without an epoch bump");
             }
             SentEpoch::Current if version.bumps_epoch() => {
-                if mutated!("empty-abort-fails", result.is_commit(), true) {
+                if result.is_commit() {
                     return Err(TransactionError::InvalidState);
                 }
                 reachable!("producer aborts an empty transaction");
@@ -97,11 +101,7 @@ impl TransactionShard {
             SentEpoch::Last => {
                 sometimes!(decided == Some(TransactionResult::Abort), "commit arrives after the coordinator's abort");
                 return Err(match decided {
-                    Some(TransactionResult::Abort) => mutated!(
-                        "commit-after-timeout-is-invalid",
-                        TransactionError::EpochBumped,
-                        TransactionError::InvalidState
-                    ),
+                    Some(TransactionResult::Abort) => TransactionError::EpochBumped,
                     Some(TransactionResult::Commit) => TransactionError::InvalidState,
                     None => TransactionError::Fenced,
                 });
@@ -116,8 +116,7 @@ impl TransactionShard {
             let next_producer_id = Some(unused_id.ok_or(TransactionError::NeedsProducerId)?);
             prepared = TransactionMetadata { next_producer_id, last_producer: Some(request.producer), ..prepared };
         }
-        let next = mutated!("exhausted-epoch-returned", prepared.next_producer_id, None)
-            .map_or(prepared.producer, first_epoch);
+        let next = prepared.next_producer_id.map_or(prepared.producer, first_epoch);
         records.push(TransactionRecord::new(&request.id, prepared));
         Ok(next)
     }

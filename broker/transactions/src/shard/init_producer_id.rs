@@ -9,7 +9,7 @@ use crate::{
     metadata::{PRODUCER_EPOCH_MAX, TransactionMetadata, TransactionState, first_epoch},
     record::{ID_BYTES_MAX, TransactionPartitions, TransactionRecord, TransactionalId},
 };
-use instrumentation::{buggify, mutated, reachable, sometimes};
+use instrumentation::{buggify, mutant, reachable, sometimes};
 use protocol::{
     ids::{ProducerEpoch, ProducerId, WallMillis},
     transaction::{ProducerIdAndEpoch, TransactionVersion},
@@ -51,6 +51,19 @@ impl TransactionShard {
     ///
     /// # Errors
     /// See [`TransactionError`]. If a transaction is open, the error is `Completing`, and a record aborts it.
+    #[mutant(
+        "upgrade-joins-transaction",
+        Err(TransactionError::Completing)
+            => (expected.is_some() && !metadata.version.bumps_epoch())
+                .then_some(metadata.producer)
+                .ok_or(TransactionError::Completing),
+        2 of 2
+    )]
+    #[mutant(
+        "new-instance-keeps-last-epoch",
+        expected => expected.or(self.get(id).map(|predecessor| predecessor.producer)),
+        4 of 4
+    )]
     pub fn init_producer_id(
         &self,
         request: &InitProducerId,
@@ -71,13 +84,7 @@ impl TransactionShard {
                 return Err(TransactionError::Completing);
             }
             if metadata.state.prepared().is_some() {
-                return mutated!(
-                    "upgrade-joins-transaction",
-                    Err(TransactionError::Completing),
-                    (expected.is_some() && !metadata.version.bumps_epoch())
-                        .then_some(metadata.producer)
-                        .ok_or(TransactionError::Completing)
-                );
+                return Err(TransactionError::Completing);
             }
             // No transaction has used the current epoch: the first one would have cleared `last_producer`.
             if let (Some(SentEpoch::Last), Some(current)) = (sent, metadata.current_producer()) {
@@ -93,11 +100,7 @@ impl TransactionShard {
         };
         let metadata = TransactionMetadata {
             producer,
-            last_producer: mutated!(
-                "new-instance-keeps-last-epoch",
-                expected,
-                expected.or(self.get(id).map(|predecessor| predecessor.producer))
-            ),
+            last_producer: expected,
             next_producer_id: None,
             timeout_ms,
             state: TransactionState::Empty,

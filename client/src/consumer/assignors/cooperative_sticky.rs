@@ -8,6 +8,7 @@ use super::{GroupAssignment, MemberInfo, PartitionCounts, empty_assignment, subs
 use crate::PartitionName;
 use crate::consumer::membership::Generation;
 use collections::{SortedMap, SortedSet};
+use runtime::mutant;
 
 /// Computes the assignment, then withholds the partitions that another member must revoke first.
 pub(super) fn assign(members: &[&MemberInfo], counts: &PartitionCounts) -> GroupAssignment {
@@ -116,6 +117,7 @@ impl AssignmentBuilder<'_> {
 /// Removes the partitions that change owner from the assignment. The current owner revokes them, and the next rebalance
 /// assigns them (`CooperativeStickyAssignor.adjustAssignment`). A partition with conflicting claims and no valid owner
 /// is first revoked by all claimants.
+#[mutant("assigned-before-revoked", *owner == index => true)]
 fn withhold_moved(
     members: &[&MemberInfo],
     owners: &SortedMap<PartitionName, usize>,
@@ -129,7 +131,7 @@ fn withhold_moved(
     }
     for (index, member) in members.iter().enumerate() {
         let is_free = |partition: &PartitionName| match (owners.get(partition), claims.get(partition)) {
-            (Some(owner), _) => runtime::mutated!("assigned-before-revoked", *owner == index, true),
+            (Some(owner), _) => *owner == index,
             (None, Some(claims)) => claims.iter().all(|claimant| *claimant == index),
             (None, None) => true,
         };

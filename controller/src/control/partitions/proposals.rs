@@ -12,6 +12,7 @@ use protocol::messages::alter_partition_request::{BrokerState, PartitionData};
 use protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, WireBrokerId, alter_partition_response as response,
 };
+use runtime::mutant;
 
 /// Handles AlterPartition: ISR changes proposed by leaders (`ReplicationControlManager.alterPartition`, KIP-497).
 ///
@@ -63,6 +64,7 @@ fn alter_one(
         .with_partition_epoch(state.partition_epoch.0)
 }
 
+#[mutant("rejection-keeps-partition-epoch", code == ErrorCode::IneligibleReplica => false)]
 fn change_isr(
     draft: &mut MetadataDraft<'_>,
     sessions: &BrokerSessions,
@@ -87,7 +89,7 @@ fn change_isr(
             );
             // Unlike in Kafka. A leader waits for the proposed members until the partition epoch has passed that of
             // its proposal, because until then a late copy of the request can succeed.
-            if runtime::mutated!("rejection-keeps-partition-epoch", code == ErrorCode::IneligibleReplica, false) {
+            if code == ErrorCode::IneligibleReplica {
                 draft.push(epoch_bump(tp, None));
             }
             return code;
@@ -174,12 +176,12 @@ fn proposed_isr(proposal: &PartitionData) -> Vec<BrokerState> {
 
 /// Returns whether a replica may be in the ISR: its broker is registered, unfenced, not shutting down and has the
 /// broker epoch that the leader saw (KIP-841, KIP-903), and its log directory is online (KIP-858).
+#[mutant("fenced-joins-isr", broker.is_active() => true)]
+#[mutant("stale-broker-epoch", same_epoch => true)]
 fn is_eligible(image: &Image, state: &PartitionImage, member: &BrokerState) -> bool {
     let broker_id = BrokerId::from(member.broker_id);
     image.broker(broker_id).is_some_and(|broker| {
         let same_epoch = member.broker_epoch == BrokerEpoch::UNKNOWN.0 || member.broker_epoch == broker.epoch.0;
-        runtime::mutated!("fenced-joins-isr", broker.is_active(), true)
-            && runtime::mutated!("stale-broker-epoch", same_epoch, true)
-            && image.is_online(state, broker_id)
+        broker.is_active() && same_epoch && image.is_online(state, broker_id)
     })
 }

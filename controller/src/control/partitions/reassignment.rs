@@ -26,6 +26,7 @@ use protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse, WireBrokerId, topic_name,
 };
+use runtime::mutant;
 
 /// Starts, replaces or cancels reassignments. A null replica list cancels the partition's reassignment.
 ///
@@ -57,6 +58,7 @@ pub(in crate::control) fn reassign(
         .with_responses(responses)
 }
 
+#[mutant("cancellation-is-ignored", state => if is_cancelled { &outcome } else { state }, 12 of 13)]
 fn reassign_one(
     draft: &mut MetadataDraft<'_>,
     name: &str,
@@ -108,7 +110,7 @@ fn reassign_one(
         return Err((ErrorCode::InvalidReplicaAssignment, why));
     }
     let tp = TopicPartition { topic_id: topic.id, partition: index };
-    let state = runtime::mutated!("cancellation-is-ignored", state, if is_cancelled { &outcome } else { state });
+    let state = state;
     push_change(draft, tp, state, &outcome);
     Ok(())
 }

@@ -38,6 +38,7 @@ use crate::control::draft::MetadataDraft;
 use crate::control::recoveries::{PartitionReports, RecoveryTracker, ReplicaReport};
 use candidates::{Candidate, LogCondition, choose_balanced, do_members_suffice, ends_before, most_complete};
 use collections::SortedMap;
+use instrumentation::mutant;
 use metadata::config::RecoveryStrategy;
 use metadata::image::{Image, PartitionImage};
 use protocol::error_code::ErrorCode;
@@ -204,12 +205,12 @@ fn candidates<'a>(image: &Image, state: &PartitionImage, reports: &'a PartitionR
 
 /// Returns whether a replica may still have records: its broker is registered, and has not given up the log
 /// in favour of a complete replica (`controller/src/control/partitions/lost.rs`).
+#[mutant(
+    "missing-directory-is-not-awaited",
+    state.directory_of(replica) != DirectoryId::LOST => image.is_online(state, replica)
+)]
 fn may_have_records(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
-    let may_return = instrumentation::mutated!(
-        "missing-directory-is-not-awaited",
-        state.directory_of(replica) != DirectoryId::LOST,
-        image.is_online(state, replica)
-    );
+    let may_return = state.directory_of(replica) != DirectoryId::LOST;
     image.broker(replica).is_some() && (!image.is_active(replica) || may_return)
 }
 

@@ -21,6 +21,7 @@ use metadata::image::{Image, PartitionImage};
 use metadata::record::Record;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, ProducerId, TopicPartition};
 use protocol::internal::{MetadataCheckpoint, ReplicaLogInfoRequest};
+use runtime::mutant;
 
 /// Safety margins for leader epochs and producer ids that were used after a broker's checkpoint, or that the broker
 /// never saw.
@@ -35,6 +36,7 @@ pub(in crate::control) fn is_metadata_lost(image: &Image, checkpoint: &MetadataC
 }
 
 /// Starts the recovery if a broker's checkpoint is of this quorum and is lost, and returns whether it is.
+#[mutant("trusted-backup", &lost => &None)]
 pub(in crate::control) fn recover_if_lost(
     draft: &mut MetadataDraft<'_>,
     broker_id: BrokerId,
@@ -44,7 +46,7 @@ pub(in crate::control) fn recover_if_lost(
     let lost = checkpoint.filter(|known| {
         known.quorum_id.is_some() && known.quorum_id == image.quorum_id() && is_metadata_lost(image, known)
     });
-    let Some(checkpoint) = runtime::mutated!("trusted-backup", &lost, &None) else { return false };
+    let Some(checkpoint) = &lost else { return false };
     recover_from_restore(draft, broker_id, checkpoint);
     true
 }

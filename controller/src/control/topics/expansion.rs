@@ -22,6 +22,7 @@ use protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use protocol::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use protocol::transaction::TRANSACTION_STATE_TOPIC;
+use runtime::mutant;
 
 /// Handles CreatePartitions.
 ///
@@ -68,6 +69,7 @@ fn additional(image: &Image, requested: &CreatePartitionsTopic) -> usize {
     usize::try_from(requested.count).unwrap_or(0).saturating_sub(existing)
 }
 
+#[mutant("assigned-isr-has-fenced-broker", false => requested.assignments.is_some())]
 fn expand_one(
     draft: &mut MetadataDraft<'_>,
     loads: &mut DirectoryLoads,
@@ -93,7 +95,7 @@ fn expand_one(
         }
     };
     let mut isrs = assignments.iter().map(|replicas| active_replicas(&image, replicas)).collect::<Vec<_>>();
-    if runtime::mutated!("assigned-isr-has-fenced-broker", false, requested.assignments.is_some()) {
+    if false {
         isrs = assignments.iter().map(|replicas| replicas.to_vec()).collect();
     }
     if let Some(at) = isrs.iter().position(Vec::is_empty) {

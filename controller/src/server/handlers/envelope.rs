@@ -25,7 +25,7 @@ use protocol::{
     internal::{denies_super_user, requires_acls, with_envelope_offset, with_envelope_throttle_time},
     messages::{Encodable, EnvelopeRequest, EnvelopeResponse, HeaderVersion, Request},
 };
-use runtime::{mutated, rand, time};
+use runtime::{mutant, rand, time};
 use socket_server::{
     authorizer::{AclOperation, Principal, Resource},
     context::{ConnectionInfo, RequestContext, ResponseAction},
@@ -143,6 +143,9 @@ protocol::with_apis!(envelope, dispatch);
 
 impl<'a> ForwardedRequest<'a> {
     /// An envelope without a principal holds a request of the broker itself.
+    #[mutant("envelope-loses-host", ip.map_or(*peer, |ip| (ip, 0).into()) => *peer)]
+    #[mutant("envelope-loses-principal", (needs_acls, is_ordinary_user) => (false, false))]
+    #[mutant("envelope-loses-principal", client => None, in client.unwrap_or_else(|| principal.clone()))]
     fn open(
         handlers: &'a ControllerApis,
         sender: &RequestContext,
@@ -154,7 +157,7 @@ impl<'a> ForwardedRequest<'a> {
         let address = &envelope.client_host_address[..];
         let ip =
             <[u8; 4]>::try_from(address).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
-        let peer = mutated!("envelope-loses-host", ip.map_or(*peer, |ip| (ip, 0).into()), *peer);
+        let peer = ip.map_or(*peer, |ip| (ip, 0).into());
         let needs_acls = requires_acls(&envelope);
         let is_ordinary_user = denies_super_user(&envelope);
         let head = parse_request_head(envelope.request_data, Plane::Client).map_err(invalid)?;
@@ -165,12 +168,12 @@ impl<'a> ForwardedRequest<'a> {
         let quotas = client
             .as_ref()
             .and_then(|client| handlers.quotas.for_client(&security, client.name(), client_id.unwrap_or_default()));
-        let authorizer = match mutated!("envelope-loses-principal", (needs_acls, is_ordinary_user), (false, false)) {
+        let authorizer = match (needs_acls, is_ordinary_user) {
             (true, _) => Arc::default(),
             (false, true) => Arc::new(authorizer.without_super_users()),
             (false, false) => authorizer.clone(),
         };
-        let client = mutated!("envelope-loses-principal", client, None).unwrap_or_else(|| principal.clone());
+        let client = client.unwrap_or_else(|| principal.clone());
         let may_authorize = is_leader || !authorizer.restricts(&client);
         let client = ConnectionInfo::new(listener.clone(), *plane, peer, client, authorizer, handlers.metrics.clone());
         let context = RequestContext::new(client.into(), &head, client_id.map(Arc::from), sender.deadline, security);

@@ -12,7 +12,7 @@ use protocol::{
         describe_cluster_response::DescribeClusterBroker,
     },
 };
-use runtime::time;
+use runtime::{mutant, time};
 use socket_server::{
     authorizer::{AclOperation, OPERATIONS_UNKNOWN, Resource},
     context::RequestContext,
@@ -144,7 +144,8 @@ pub(super) async fn metadata_fetch(
     }
 }
 
+#[mutant("mixed-histories", is_prefix => true)]
 fn has_prefix(handlers: &ControllerApis, position: MetadataPosition) -> bool {
     let is_prefix = handlers.raft.applied().image().history().contains(position);
-    runtime::mutated!("mixed-histories", is_prefix, true)
+    is_prefix
 }

@@ -21,7 +21,7 @@ use protocol::{
     cost::RequestCost,
     frame::{FrameError, LENGTH_BYTES, RequestHead, encode_unsupported_api_versions, parse_request_head, peek_api_key},
 };
-use runtime::{task, time};
+use runtime::{mutant, task, time};
 use std::{
     num::NonZero,
     sync::{Arc, atomic::Ordering},
@@ -124,6 +124,12 @@ impl ServerConnection {
         self.share.move_to(if is_node { &self.shared.node_budget } else { &self.shared.client_budget });
     }
 
+    #[mutant(
+        "connection-caches-acls",
+        security
+            => self.quotas.as_ref().map_or_else(|| self.shared.options.handler.security(), |(known, _)| known.clone()),
+        2 of 4
+    )]
     async fn start(&mut self, ReceivedRequest { head, cost }: ReceivedRequest) -> Result<(), FrameError> {
         let options = &self.shared.options;
         let started = time::now();
@@ -143,11 +149,7 @@ impl ServerConnection {
             self.client_id = head.client_id.as_deref().map(Arc::from);
             self.quotas = None;
         }
-        let security = runtime::mutated!(
-            "connection-caches-acls",
-            security,
-            self.quotas.as_ref().map_or_else(|| self.shared.options.handler.security(), |(known, _)| known.clone())
-        );
+        let security = security;
         let quotas = self.quotas(&security);
         let context = RequestContext::new(self.info.clone(), &head, self.client_id.clone(), request.deadline, security);
         let context = RequestContext { quotas, ..context };

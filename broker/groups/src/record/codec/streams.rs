@@ -11,7 +11,7 @@ use crate::record::{
 };
 use bytes::{BufMut, Bytes};
 use collections::SortedMap;
-use instrumentation::mutated;
+use instrumentation::mutant;
 use protocol::coordinator::wire::{RecordReader, RecordWriter};
 use protocol::ids::{PartitionIndex, WallMillis};
 use std::sync::Arc;
@@ -86,11 +86,12 @@ fn read_pairs(reader: &mut RecordReader<'_>) -> Decoded<SortedMap<String, String
     Ok(pairs.into_iter().flatten().collect())
 }
 
+#[mutant("streams-validation-not-stored", group.validated_topology => None)]
 fn write_group(writer: &mut RecordWriter, group: &StreamsGroupValue) {
     writer.bytes.put_i32(group.epoch.0);
     writer.bytes.put_i64(group.metadata_hash);
 
-    let validated = mutated!("streams-validation-not-stored", group.validated_topology, None);
+    let validated = group.validated_topology;
     let validated = validated.map(|epoch| epoch.0.to_be_bytes());
     let mut configs = RecordWriter::for_tagged_field();
     write_pairs(&mut configs, &group.assignment_configs);

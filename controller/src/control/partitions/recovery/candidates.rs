@@ -15,6 +15,7 @@
 
 use protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use protocol::internal::LogExtent;
+use runtime::mutant;
 
 /// What the controller knows about the log of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,9 +59,10 @@ pub(super) fn ends_before(log: &LogExtent, unclean_epoch: LeaderEpoch, is_member
 
 /// Returns the leader under the `Balanced` strategy, or `None` while it must wait. `has_waited` says that the replicas
 /// that are no members have had their time to report.
+#[mutant("recovery-waits-for-every-replica", do_members_suffice(candidates) => false)]
 pub(super) fn choose_balanced(candidates: &[Candidate<'_>], has_waited: bool) -> Option<BrokerId> {
     let is_awaited = |it: &Candidate<'_>| matches!(it.condition, LogCondition::Unreported | LogCondition::Missing);
-    let members_suffice = runtime::mutated!("recovery-waits-for-every-replica", do_members_suffice(candidates), false);
+    let members_suffice = do_members_suffice(candidates);
     let mut candidates = candidates.to_vec();
     if members_suffice && has_waited {
         candidates.retain(|it| it.is_member || it.is_electable);
@@ -99,11 +101,21 @@ fn of_current_history<'a>(candidates: &[Candidate<'a>]) -> Vec<Candidate<'a>> {
 
 /// Returns the candidate with the most committed records, or `None` if none has a log. Among equal logs, it prefers an
 /// intact one, then one that can lead now, then a member, and then the first in the assignment.
+#[mutant("latest-epoch-is-elected", longest => None, 1 of 4)]
+#[mutant(
+    "replaced-disk-is-trusted",
+    order.is_gt() => best_log.end != Offset::ZERO && (log.end == Offset::ZERO || order.is_gt())
+)]
+#[mutant(
+    "last-leader-leads",
+    best => candidates.iter().copied().rfind(|it| it.is_member && it.is_electable).or(best),
+    5 of 5
+)]
 pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
     let candidates = &of_current_history(candidates);
     let prefixes = candidates.iter().filter(|candidate| candidate.is_member).filter_map(|candidate| candidate.log);
     let longest = prefixes.max_by_key(|log| (log.end, log.last_epoch));
-    let longest = runtime::mutated!("latest-epoch-is-elected", longest, None);
+    let longest = longest;
     let preference = |it: &Candidate<'_>| (it.condition == LogCondition::Intact, it.is_electable, it.is_member);
 
     let mut best: Option<(Candidate<'a>, &LogExtent)> = None;
@@ -118,20 +130,12 @@ pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidat
         }
         let is_better = best.is_none_or(|(best, best_log)| {
             let order = log.compare(best_log).then(preference(candidate).cmp(&preference(&best)));
-            runtime::mutated!(
-                "replaced-disk-is-trusted",
-                order.is_gt(),
-                best_log.end != Offset::ZERO && (log.end == Offset::ZERO || order.is_gt())
-            )
+            order.is_gt()
         });
         if is_better {
             best = Some((*candidate, log));
         }
     }
     let best = best.map(|(candidate, _)| candidate);
-    runtime::mutated!(
-        "last-leader-leads",
-        best,
-        candidates.iter().copied().rfind(|it| it.is_member && it.is_electable).or(best)
-    )
+    best
 }
