@@ -40,6 +40,7 @@ use crate::{
 };
 use collections::{SortedMap, SortedSet};
 use group::Group;
+use instrumentation::mutant;
 use protocol::{
     error_code::ErrorCode,
     ids::{MonotonicMillis, WallMillis},
@@ -487,6 +488,7 @@ impl GroupShard {
 
     /// Returns tombstones for expired offsets and for empty groups that have no offsets left, and starts the retention
     /// of newly empty groups (`cleanupGroupMetadata`).
+    #[mutant("empty-group-stays", all && group.is_unused() => false)]
     fn expire_offsets(&self, clock: CoordinatorTime) -> Vec<Record> {
         let mut records = Vec::new();
         let retention = (clock.expiry, self.config.offsets_retention_ms);
@@ -495,7 +497,7 @@ impl GroupShard {
             let (expired, all) =
                 self.offsets.expired_tombstones(id, group.expiration_condition(), subscribes_to, retention);
             records.extend(expired);
-            if instrumentation::mutated!("empty-group-stays", all && group.is_unused(), false) {
+            if all && group.is_unused() {
                 records.extend(group.delete(id));
             } else {
                 records.extend(group.start_retention(id, clock.wall));

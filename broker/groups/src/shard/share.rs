@@ -15,6 +15,7 @@ use crate::{
     },
 };
 use collections::SortedSet;
+use instrumentation::mutant;
 use protocol::{
     ids::{MonotonicMillis, Offset, TopicId, TopicPartition},
     share::StateEpoch,
@@ -149,6 +150,11 @@ impl GroupShard {
     }
 
     /// Restarts the session of the member whose heartbeat has just been applied.
+    #[mutant(
+        "share-member-outlives-session",
+        session_timeout => session_timeout * 100,
+        in group.timers.start(member, now, session_timeout, None)
+    )]
     pub(super) fn refresh_share_session(
         &mut self,
         id: &GroupId,
@@ -159,12 +165,7 @@ impl GroupShard {
         if let Some(Group::Share(group)) = self.groups.get_mut(id) {
             group.session_timeout = session_timeout;
             group.is_refreshed = true;
-            group.timers.start(
-                member,
-                now,
-                instrumentation::mutated!("share-member-outlives-session", session_timeout, session_timeout * 100),
-                None,
-            );
+            group.timers.start(member, now, session_timeout, None);
             self.schedule(id);
         }
     }
