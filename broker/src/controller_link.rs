@@ -283,6 +283,10 @@ impl ControllerLink {
                 }
                 Err(cause) => Some(cause),
             };
+            runtime::mark!(
+                matches!(cause, Some(ClientError::Timeout { .. })) && attempt < remaining.min(ATTEMPT_TIMEOUT),
+                "heartbeat gives up on a silent controller early for a short session"
+            );
             self.abandon(&active);
             if let Some(cause) = cause {
                 let is_retriable = retry != RetryPolicy::IfUnsent || cause.is_unsent();
