@@ -77,13 +77,16 @@ pub struct SharePartitionState {
 impl SharePartitionState {
     /// Restores the state from the share coordinator's `batches`, which are in offset order. The records between them
     /// were acquired at most, and are available again.
-    #[mutant("share-load-skips-holes", DeliveryState::Available => DeliveryState::Archived, 1 of 2)]
+    #[mutant(
+        "share-load-skips-holes",
+        RecordStatus::NEW => RecordStatus { state: DeliveryState::Archived, ..RecordStatus::NEW },
+        in window.extend(batch.first_offset, RecordStatus::NEW)
+    )]
     pub fn load(config: DeliveryConfig, start_offset: Offset, batches: &[StateBatch]) -> Self {
         let mut window = Window::new(start_offset);
         for batch in batches {
-            let state = DeliveryState::Available;
             sometimes!(batch.first_offset > window.end_offset(), "stored share state has a hole");
-            window.extend(batch.first_offset, RecordStatus { state, ..RecordStatus::NEW });
+            window.extend(batch.first_offset, RecordStatus::NEW);
             let status = RecordStatus {
                 state: if batch.state == DeliveryState::Acquired { DeliveryState::Available } else { batch.state },
                 delivery_count: batch.delivery_count.max(0),
@@ -141,10 +144,7 @@ impl SharePartitionState {
     pub fn release(&mut self, member_id: &str) -> Vec<StateBatch> {
         let held = self.locked(&|lock| *lock.member_id == *member_id);
         sometimes!(!held.is_empty(), "a share session ended with acquired records");
-        self.window.change(&held, &mut |_, status| {
-            let count = status.delivery_count;
-            status.release(&self.config, count);
-        })
+        self.window.change(&held, &mut |_, status| status.release(&self.config, status.delivery_count))
     }
 
     fn locked(&self, is_wanted: &dyn Fn(&RecordLock) -> bool) -> Vec<Range<Offset>> {

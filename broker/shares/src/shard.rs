@@ -167,8 +167,7 @@ impl ShareShard {
             }),
             StateOperation::Read(leader_epoch) => {
                 result = ShareState { leader_epoch: *leader_epoch, ..initialized().state.clone() };
-                let raised = Some(*leader_epoch);
-                Some(self.update(initialized(), raised, None, &[], now)?)
+                Some(self.update(initialized(), Some(*leader_epoch), None, &[], now)?)
             }
             StateOperation::Write(_, _, start_offset, batches) => {
                 Some(self.update(initialized(), None, *start_offset, batches, now)?)

@@ -212,7 +212,11 @@ impl ReplicaManager {
     /// Returns whether the replica's log directory is missing, the partition has no leader, and another replica may
     /// have the records or is the one to start empty. An empty log must not be elected ahead of the records. An ELR
     /// member counts even if its directory has failed.
-    #[mutant("replaced-disk-is-trusted", waits => false)]
+    #[mutant(
+        "replaced-disk-is-trusted",
+        is_directory_missing && (other_may_have_records || replica_to_start_empty(&image, state) != Some(local))
+            => false
+    )]
     fn waits_for_leader(&self, tp: TopicPartition) -> bool {
         let image = self.context.image.get();
         let local = self.context.local;
@@ -224,9 +228,7 @@ impl ReplicaManager {
         let is_directory_missing = !image.is_online(state, local);
         let mut others = state.replicas.iter().filter(|replica| **replica != local);
         let other_may_have_records = others.any(|other| state.elr.contains(other) || image.is_online(state, *other));
-        let waits =
-            is_directory_missing && (other_may_have_records || replica_to_start_empty(&image, state) != Some(local));
-        waits
+        is_directory_missing && (other_may_have_records || replica_to_start_empty(&image, state) != Some(local))
     }
 
     fn is_creation_current(&self, tp: TopicPartition, creation: u64) -> bool {

@@ -34,7 +34,7 @@ impl ReplicaManager {
         }
     }
 
-    #[mutant("slow-directory-fails", timeout => Duration::ZERO, 1 of 2)]
+    #[mutant("slow-directory-fails", self.io_timeout() => Duration::ZERO)]
     #[mutant("hung-directory-never-fails", timeout => Duration::MAX, in disk.monitor(timeout, on_overdue))]
     async fn monitor(self: &Arc<Self>, dir_index: usize) {
         let disk = &self.directories[dir_index].disk;
@@ -43,7 +43,6 @@ impl ReplicaManager {
             tracing::warn!(directory = %disk.root(), "log directory is slow: a read or write has not returned");
             self.send_to_fetchers(FetcherCommand::Restart);
         };
-        let timeout = timeout;
         disk.monitor(timeout, on_overdue).await;
         reachable!("a hung log directory timed out");
         tracing::error!(directory = %disk.root(), ?timeout, "log directory timed out: an operation does not return");

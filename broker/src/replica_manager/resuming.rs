@@ -31,8 +31,11 @@ struct BrokenDirectory {
 impl ReplicaManager {
     /// Waits until the log directories that have timed out answer again, and it is this broker's turn to restart.
     /// Returns their paths. Never completes after an I/O error.
-    #[mutant("restart-while-disk-hangs", answers => true, 1 of 2)]
-    #[mutant("resumed-directory-stays-offline", step => RestartStep::Silent, 1 of 5)]
+    #[mutant("restart-while-disk-hangs", answers => true, in wait.on_probe(answers, &self.context.image.get()))]
+    #[mutant(
+        "resumed-directory-stays-offline",
+        wait.on_probe(answers, &self.context.image.get()) => RestartStep::Silent
+    )]
     pub async fn directories_resumed(&self) -> Vec<String> {
         self.any_directory_timed_out().await;
 
@@ -52,7 +55,6 @@ impl ReplicaManager {
             };
 
             let step = wait.on_probe(answers, &self.context.image.get());
-            let step = step;
             if step != last_step {
                 log_step(step, &self.timed_out_directories().join(","));
             }

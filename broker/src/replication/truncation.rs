@@ -23,12 +23,14 @@ use runtime::mutant;
 /// `local` is the local end of that epoch, or of the largest local epoch below it; `None` if the log has no such epoch.
 /// If it is a lower epoch, the next fetch sends that epoch and a second truncation may follow. In each round the leader
 /// returns an older epoch, so there are no more rounds than epochs.
-#[mutant("one-step-back", to => to.max(log_end_offset.plus(-1).max(Offset::ZERO)))]
+#[mutant(
+    "one-step-back",
+    shared.min(log_end_offset) => shared.min(log_end_offset).max(log_end_offset.plus(-1)).max(Offset::ZERO)
+)]
 pub fn truncate_to(leader: EpochEnd, local: Option<EpochEnd>, log_end_offset: Offset) -> Offset {
     // One leader wrote all records of an epoch, so both logs can share that epoch only up to the lower of its two ends.
     let shared = local.map_or(leader.end_offset, |local| local.end_offset.min(leader.end_offset));
-    let to = shared.min(log_end_offset);
-    to
+    shared.min(log_end_offset)
 }
 
 /// Returns the truncation for offset `to`. If `to` is at or below a nonzero leader log start offset, the records below

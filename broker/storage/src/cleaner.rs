@@ -312,7 +312,7 @@ impl LogCompaction {
     }
 
     /// Adds a segment's keys to the map. Returns `false` if it reached the first uncleanable offset or the map is full.
-    #[mutant("marker-key-dedupe", false => true, 2 of 3)]
+    #[mutant("marker-key-dedupe", has_keys => has_keys || header.is_control())]
     #[mutant(
         "cleaner-ignores-transactional-keys",
         transactions.on_data(&header) == Outcome::Committed => !header.is_transactional()

@@ -427,7 +427,10 @@ impl ProducerState {
     }
 
     #[mutant("first-sequence-unchecked", !starts_transaction => true)]
-    #[mutant("sequence-does-not-wrap", last.plus(1) => Sequence(last.0.wrapping_add(1)))]
+    #[mutant(
+        "sequence-does-not-wrap",
+        pending.last_sequence.plus(1) => Sequence(pending.last_sequence.0.wrapping_add(1))
+    )]
     fn is_in_sequence(&self, version: TransactionVersion, header: &BatchHeader, pending: PendingState) -> bool {
         let got = header.base_sequence;
         if pending.producer_epoch == ProducerEpoch::NONE {
@@ -437,8 +440,7 @@ impl ProducerState {
             let starts_transaction = version.bumps_epoch() && header.is_transactional();
             got == Sequence(0) || self.end_offset > Offset::ZERO && !starts_transaction
         } else if header.producer_epoch == pending.producer_epoch {
-            let last = pending.last_sequence;
-            pending.unknown || got == last.plus(1)
+            pending.unknown || got == pending.last_sequence.plus(1)
         } else {
             got == Sequence(0)
         }

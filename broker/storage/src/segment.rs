@@ -161,16 +161,12 @@ impl Segment {
 
     /// Returns the largest record timestamp, or the file's modification time if the records have none
     /// (`LogSegment.largestTimestamp`).
-    #[mutant(
-        "segment-ages-from-first-batch",
-        self.largest.timestamp => self.first_timestamp.unwrap_or(self.largest.timestamp),
-        3 of 3
-    )]
+    #[mutant("segment-ages-from-first-batch", timestamp => self.first_timestamp.unwrap_or(timestamp))]
     pub fn largest_timestamp(&self) -> WallMillis {
         match self.largest.timestamp {
             // Log recovery could not read all timestamps, and retention must not delete those records early.
             _ if !self.damage.is_empty() => self.largest.timestamp.max(self.created),
-            WallMillis(0..) => self.largest.timestamp,
+            timestamp @ WallMillis(0..) => timestamp,
             _ => self.file.modified().map_or(self.created, WallMillis),
         }
     }

@@ -129,8 +129,7 @@ fn write_tagged_fields(writer: &mut RecordWriter, metadata: &TransactionMetadata
         Some(last) if last.id != producer.id => Some(last.id.0.to_be_bytes()),
         _ => None,
     };
-    let next_producer_id = metadata.next_producer_id;
-    let next_id = next_producer_id.map(|id| id.0.to_be_bytes());
+    let next_id = metadata.next_producer_id.map(|id| id.0.to_be_bytes());
     let version = if version == TransactionVersion::V0 { None } else { Some(version.level().to_be_bytes()) };
     let last_epoch = last_producer.map(|last| last.epoch.0.to_be_bytes());
 

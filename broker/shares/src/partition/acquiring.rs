@@ -169,14 +169,12 @@ impl SharePartitionState {
 
     #[mutant(
         "share-acquires-past-read",
-        if is_gap { batch.offsets.start } else { batch.offsets.end }
-            => if is_gap {
-                batch.offsets.start
-            } else if self.acquisition_limit() == self.end_offset() && batches.last() == Some(batch) {
-                after(first, selection.limits.records_max).min(self.end_offset()).max(batch.offsets.end)
-            } else {
-                batch.offsets.end
-            }
+        batch.offsets.end => if self.acquisition_limit() == self.end_offset() && batches.last() == Some(batch) {
+            after(first, selection.limits.records_max).min(self.end_offset()).max(batch.offsets.end)
+        } else {
+            batch.offsets.end
+        },
+        in if is_gap { batch.offsets.start } else { batch.offsets.end }
     )]
     fn select(&self, fetch_offset: Offset, batches: &[LogBatch], limits: AcquireLimits) -> Selection {
         let mut selection = Selection { limits, isolated: None, acquired: Vec::new(), undeliverable: Vec::new() };
@@ -206,7 +204,7 @@ impl SharePartitionState {
     #[mutant(
         "share-acquires-from-batch-start",
         offsets.start => if offsets.start == self.start_offset() { batch.offsets.start } else { offsets.start },
-        6 of 6
+        in offsets.start..end
     )]
     fn take(
         &self,
@@ -234,19 +232,22 @@ impl SharePartitionState {
         }
         limits.records_max -= end.0 - offsets.start.0;
         limits.room -= end.0 - offsets.start.0;
-        let first_offset = offsets.start;
-        let last_offset = end.plus(-1);
+        let taken = offsets.start..end;
+        let last_offset = taken.end.plus(-1);
         let delivery_count = range.delivery_count.saturating_add(1);
-        let may_split = limits.mode == AcquireMode::BatchOptimized && first_offset == batch.offsets.start;
+        let may_split = limits.mode == AcquireMode::BatchOptimized && taken.start == batch.offsets.start;
         let is_continued = |last: &StateBatch| {
-            (last.last_offset.plus(1), last.delivery_count) == (first_offset, delivery_count)
-                && !(may_split && first_offset.0 - last.first_offset.0 >= limits.batch_size)
+            (last.last_offset.plus(1), last.delivery_count) == (taken.start, delivery_count)
+                && !(may_split && taken.start.0 - last.first_offset.0 >= limits.batch_size)
         };
         match acquired.last_mut() {
             Some(last) if is_continued(last) => last.last_offset = last_offset,
-            _ => {
-                acquired.push(StateBatch { first_offset, last_offset, state: DeliveryState::Acquired, delivery_count })
-            }
+            _ => acquired.push(StateBatch {
+                first_offset: taken.start,
+                last_offset,
+                state: DeliveryState::Acquired,
+                delivery_count,
+            }),
         }
         end == offsets.end
     }

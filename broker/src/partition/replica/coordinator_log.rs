@@ -18,8 +18,7 @@ impl Replica {
     /// Returns the log end offset if this replica is the leader in `leader_epoch`.
     #[mutant("loads-to-the-high-watermark", self.state.log_end_offset() => self.state.high_watermark())]
     pub fn log_end_if_leader(&self, leader_epoch: LeaderEpoch) -> Option<Offset> {
-        let end = self.state.log_end_offset();
-        self.is_leader_in(leader_epoch).then_some(end)
+        self.is_leader_in(leader_epoch).then_some(self.state.log_end_offset())
     }
 
     /// Returns the high watermark if this replica is the leader in `leader_epoch`.

@@ -225,7 +225,11 @@ impl Replica {
     }
 
     /// Has the state validate a fetch against the log's leader epochs, and checks that the segments are still there.
-    #[mutant("no-epoch-in-divergence", end => end.map(|end| EpochEnd { leader_epoch: requested, ..end }))]
+    #[mutant(
+        "no-epoch-in-divergence",
+        remote_end.or_else(|| epoch_end(&self.log, requested))
+            => remote_end.or(epoch_end(&self.log, requested)).map(|end| EpochEnd { leader_epoch: requested, ..end })
+    )]
     fn plan_fetch(
         &mut self,
         position: &FetchPosition,
@@ -234,9 +238,8 @@ impl Replica {
     ) -> Result<FetchPlan, FetchError> {
         let epoch_end = |requested| {
             let is_consumer = matches!(reader, FetchOrigin::Consumer { .. });
-            let end =
-                self.remote_epoch_end(requested).filter(|_| is_consumer).or_else(|| epoch_end(&self.log, requested));
-            end
+            let remote_end = self.remote_epoch_end(requested).filter(|_| is_consumer);
+            remote_end.or_else(|| epoch_end(&self.log, requested))
         };
         let brokers = self.context.brokers_of(self.id);
         let start = self.log_start_for(reader).max(Offset::ZERO);
@@ -390,16 +393,17 @@ impl Replica {
     /// Returns the last stable offset for a fetch.
     #[mutant(
         "lso-off-by-one",
-        stable
-            => match (stable < high_watermark).then(|| self.log.read_one(stable, high_watermark)) {
+        self.log.last_stable_offset(high_watermark) => {
+            let stable = self.log.last_stable_offset(high_watermark);
+            match (stable < high_watermark).then(|| self.log.read_one(stable, high_watermark)) {
                 Some(Ok(Some(batch))) => batch.next_offset,
                 _ => stable,
             }
+        }
     )]
     pub(super) fn fetchable_stable_offset(&self) -> Offset {
         let high_watermark = self.state.high_watermark();
-        let stable = self.log.last_stable_offset(high_watermark);
-        stable
+        self.log.last_stable_offset(high_watermark)
     }
 }
 

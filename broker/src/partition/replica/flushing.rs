@@ -69,9 +69,9 @@ impl Replica {
     /// Checkpoints the high watermark if a truncation has lowered it from `before`, and fetches nothing until then.
     /// New records will take the removed offsets, and after a crash the old entry would count them as committed. Kafka
     /// leaves this to the periodic `ReplicaManager.checkpointHighWatermarks`.
-    #[mutant("truncation-keeps-checkpoint", self.state.high_watermark() < before => false)]
+    #[mutant("truncation-keeps-checkpoint", self.state.high_watermark() >= before => true)]
     pub(super) fn checkpoint_if_lowered(&mut self, before: Offset) {
-        if !(self.state.high_watermark() < before) {
+        if self.state.high_watermark() >= before {
             return;
         }
         self.activity.begin_sync();

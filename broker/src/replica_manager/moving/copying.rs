@@ -255,7 +255,7 @@ impl FutureLog<'_> {
     }
 
     /// Starts the log at `offset`, with the state of the earlier producers, if nothing is copied yet.
-    #[mutant("move-forgets-producers", producers => storage::ProducerState::new(offset), 1 of 2)]
+    #[mutant("move-forgets-producers", replica.log().producers_below(offset) => storage::ProducerState::new(offset))]
     async fn start_at(&mut self, offset: Offset) -> Result<(), MoveError> {
         if self.position.compaction.is_none() && self.log.log_end_offset() != offset {
             let producers = {
@@ -263,7 +263,6 @@ impl FutureLog<'_> {
                 self.producers_taken_at = replica.state().log_end_offset();
                 replica.log().producers_below(offset)
             };
-            let producers = producers;
             self.log.truncate_fully_with_producers(producers)?.await?;
         }
         Ok(())

@@ -127,11 +127,14 @@ impl CopyPosition {
     }
 
     /// Returns the state of the copy once it continues from `source`, or `None` if it must not.
-    #[mutant("repair-keeps-compacted-prefix", continued => continued.or(Some(own)))]
+    #[mutant(
+        "repair-keeps-compacted-prefix",
+        own.continued_from(source.compaction, self.offset, self.compaction.is_none())
+            => own.continued_from(source.compaction, self.offset, self.compaction.is_none()).or(Some(own))
+    )]
     pub fn continued_from(&self, source: &Source) -> Option<CompactionState> {
         let own = self.compaction.unwrap_or_default();
-        let continued = own.continued_from(source.compaction, self.offset, self.compaction.is_none());
-        continued
+        own.continued_from(source.compaction, self.offset, self.compaction.is_none())
     }
 }
 

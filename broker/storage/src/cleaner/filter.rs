@@ -122,7 +122,7 @@ impl RecordFilter {
     ///
     /// # Errors
     /// If the batch cannot be decoded or rebuilt.
-    #[mutant("marker-key-dedupe", header.is_control() => false, 3 of 4)]
+    #[mutant("marker-key-dedupe", is_marker => false)]
     #[mutant("tombstone-never-expires", tombstones && is_mapped => false)]
     pub fn apply(
         &self,

@@ -137,10 +137,12 @@ impl Log {
     }
 
     /// Returns the last stable offset, which limits compaction because uncommitted records may still be truncated.
-    #[mutant("compacts-above-hw", stable => self.log_end_offset())]
+    #[mutant(
+        "compacts-above-hw",
+        self.last_stable_offset(high_watermark).min(self.log_end_offset()) => self.log_end_offset()
+    )]
     fn cleanable_below(&self, high_watermark: Offset) -> Offset {
-        let stable = self.last_stable_offset(high_watermark).min(self.log_end_offset());
-        stable
+        self.last_stable_offset(high_watermark).min(self.log_end_offset())
     }
 
     fn segment_infos(&self) -> Vec<CleanerSegmentInfo> {

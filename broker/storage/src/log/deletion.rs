@@ -98,7 +98,11 @@ impl Log {
     ///
     /// # Errors
     /// On an I/O error, which takes the log offline.
-    #[mutant("retention-keeps-producer-snapshots", false => true)]
+    #[mutant(
+        "retention-keeps-producer-snapshots",
+        false => true,
+        in self.rename_deleted(segment.base_offset, false, &mut deleted)
+    )]
     pub fn delete_segments_below(&mut self, checkpointed: Offset) -> Result<DeletedFiles, LogError> {
         self.check_online()?;
         let count = self.segments_below(checkpointed.min(self.log_start_offset));

@@ -165,12 +165,10 @@ impl ObjectIndex {
     }
 
     /// Like [`crate::Log::aborted_transactions`], with the producer id and the first offset of each.
-    #[mutant("remote-read-omits-later-abort", has_begun => aborted.last_offset < offsets.end)]
+    #[mutant("remote-read-omits-later-abort", aborted.first_offset < offsets.end => aborted.last_offset < offsets.end)]
     pub fn aborted_transactions(&self, offsets: Range<Offset>) -> Vec<(ProducerId, Offset)> {
-        let overlaps = |aborted: &&AbortedTransaction| {
-            let has_begun = aborted.first_offset < offsets.end;
-            has_begun && aborted.last_offset >= offsets.start
-        };
+        let overlaps =
+            |aborted: &&AbortedTransaction| aborted.first_offset < offsets.end && aborted.last_offset >= offsets.start;
         self.aborted.iter().filter(overlaps).map(|aborted| (aborted.producer_id, aborted.first_offset)).collect()
     }
 }

@@ -53,15 +53,18 @@ pub struct RemoteTier {
 impl RemoteTier {
     /// Joins a manifest and a log that [agrees with it](super::Claimant::decide). The log starts at the greater of the
     /// manifest's start and the replica's.
-    #[mutant("log-start-becomes-local-start", known => known.max(local.offsets.start))]
+    #[mutant(
+        "log-start-becomes-local-start",
+        manifest.log_start_offset.max(log_start_offset)
+            => manifest.log_start_offset.max(log_start_offset).max(local.offsets.start)
+    )]
     pub fn new(manifest: Arc<Manifest>, log_start_offset: Offset, local: &LocalHistory) -> Self {
         let mut epochs = manifest.epochs.clone();
         epochs.truncate_from_end(local.offsets.start);
         for entry in local.epochs.entries() {
             epochs.assign(entry.leader_epoch, entry.start_offset);
         }
-        let known = manifest.log_start_offset.max(log_start_offset);
-        let log_start_offset = known;
+        let log_start_offset = manifest.log_start_offset.max(log_start_offset);
         Self { manifest, is_claimed: false, log_start_offset, epochs, missing: None }
     }
 
@@ -210,8 +213,7 @@ impl RemoteTier {
             let age_ms = now.0.saturating_sub(segment.largest_timestamp.0).max(0);
             let has_lag = (0..=age_ms).contains(&config.copy_lag_ms)
                 || u64::try_from(config.copy_lag_bytes).is_ok_and(|lag| later_bytes >= lag);
-            let is_open = segment.is_active;
-            if is_open || !has_lag || !config.copies {
+            if segment.is_active || !has_lag || !config.copies {
                 break;
             }
             due.push(LocalSegment { start_offset: segment.start_offset.max(from), ..*segment });
