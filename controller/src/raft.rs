@@ -206,8 +206,7 @@ impl Raft {
         let raft = openraft::Raft::new(quorum.node_id, Arc::new(config), peers.clone(), log.clone(), machine.clone())
             .await
             .map_err(|error| RaftStartError::Raft(error.to_string()))?;
-        let timeout = options.contact_timeout();
-        let leadership = LeadershipWatch::new(raft.server_metrics(), raft.metrics(), timeout);
+        let leadership = LeadershipWatch::new(raft.server_metrics(), raft.metrics(), options.contact_timeout());
         voter.server.get_or_init(|| raft.server_metrics());
         voter.leadership.get_or_init(|| leadership.clone());
         let reassembly = Arc::new(Lock::new(LockRank::Reassembly, Reassembly::default()));

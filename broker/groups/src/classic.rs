@@ -210,7 +210,7 @@ impl ClassicGroup {
     /// A rebalance starts if the group was just downgraded from a consumer group, or if it exceeds the maximum size. In
     /// the second case the members that rejoin last are rejected.
     #[mutant("generation-is-forgotten", value.generation => Generation::default())]
-    #[mutant("forgotten-protocol-type", has_type => has_type && value.members.is_empty(), 1 of 2)]
+    #[mutant("forgotten-protocol-type", has_type => has_type && value.members.is_empty())]
     pub fn from_value(
         group: GroupId,
         value: &ClassicGroupValue,
@@ -222,7 +222,6 @@ impl ClassicGroup {
         loaded.state_since = value.state_since;
         loaded.generation = value.generation;
         let has_type = !value.protocol_type.is_empty();
-        let has_type = has_type;
         loaded.protocol_type = has_type.then(|| value.protocol_type.clone());
         loaded.protocol.clone_from(&value.protocol);
         if !value.members.is_empty() {

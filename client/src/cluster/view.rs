@@ -235,7 +235,7 @@ impl ClusterView {
     }
 
     /// Counts a response with `received` for a topic whose id is `known`. Returns whether `received` is now its id.
-    #[mutant("one-response-changes-topic-id", TOPIC_ID_MARGIN => VOTE, in margin >= TOPIC_ID_MARGIN)]
+    #[mutant("one-response-changes-topic-id", margin >= TOPIC_ID_MARGIN => margin >= VOTE)]
     fn vote(&mut self, name: &Arc<str>, known: TopicId, received: TopicId) -> bool {
         let weight = if received == known && self.rejected.remove(name) { VOTE / 2 } else { VOTE };
         let (other, margin) = match self.disputed.remove(name) {

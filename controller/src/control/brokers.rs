@@ -189,8 +189,8 @@ fn features(image: &Image, request: &BrokerRegistrationRequest) -> Result<Sorted
 /// removes the broker from all ELRs, unless the request proves a clean shutdown with the previous broker epoch from the
 /// clean shutdown file (KIP-966).
 #[mutant("trusted-backup", &lost => &None)]
-#[mutant("last-replica-standing", proof.is_some() => true, 2 of 2)]
-#[mutant("clean-restart-leaves-elr", trusted => false, 1 of 2)]
+#[mutant("last-replica-standing", removal => RemovalKind::Clean)]
+#[mutant("clean-restart-leaves-elr", removal => RemovalKind::Unclean)]
 fn write_registration(
     draft: &mut MetadataDraft<'_>,
     request: &BrokerRegistrationRequest,
@@ -234,9 +234,8 @@ fn write_registration(
     let restart = restart_kind(&directories_before, &directories, proof.is_some());
     draft.report(ClusterChange::Registered(broker_id, is_restart.then_some(restart)));
     draft.set_cause(ChangeCause::Restarted(broker_id));
-    let trusted = proof.is_some();
-    let trusted = trusted;
-    remove_broker(draft, broker_id, if trusted { RemovalKind::Clean } else { RemovalKind::Unclean });
+    let removal = if proof.is_some() { RemovalKind::Clean } else { RemovalKind::Unclean };
+    remove_broker(draft, broker_id, removal);
     draft.set_cause(ChangeCause::LogDamaged(broker_id));
     remove_corrupt(draft, broker_id, &proof.map(|proof| proof.corrupt_logs).unwrap_or_default());
     draft.set_cause(ChangeCause::Restarted(broker_id));

@@ -71,12 +71,11 @@ pub(super) fn set_cordoned(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, r
 
 /// If one of a broker's previous directories is missing, assigns the broker's unassigned replicas to that directory,
 /// because they may have been in it. They stay offline until the broker reports their directory.
-#[mutant("missing-log-is-clean", missing => None, 1 of 2)]
+#[mutant("missing-log-is-clean", before.iter().copied().find(|directory| !has(directory)) => None)]
 pub(super) fn mark_unassigned_offline(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, before: &[DirectoryId]) {
     let image = draft.image().clone();
     let has = |directory: &DirectoryId| image.broker(broker_id).is_some_and(|now| now.directories.contains(directory));
-    let missing = before.iter().copied().find(|directory| !has(directory));
-    let Some(missing) = missing else { return };
+    let Some(missing) = before.iter().copied().find(|directory| !has(directory)) else { return };
     for (tp, state) in image.partitions() {
         if state.replicas.contains(&broker_id) && state.directory_of(broker_id) == DirectoryId::ZERO {
             let TopicPartition { topic_id, partition } = tp;

@@ -188,7 +188,7 @@ impl<'a> ChangeBuilder<'a> {
 /// Returns the record that changes `old` into `new`, if they differ. Setting the leader field bumps the leader epoch,
 /// so it is set only if the leader changes, or if a replica is removed and the leader's view of it must be invalidated
 /// (`PartitionChangeBuilder.triggerLeaderEpochBumpForReplicaReassignmentIfNeeded`).
-#[mutant("removal-keeps-leader-epoch", left => false, 1 of 2)]
+#[mutant("removal-keeps-leader-epoch", left => false)]
 fn change_record(tp: TopicPartition, old: &PartitionImage, new: &PartitionImage) -> Option<Record> {
     fn changed<T: PartialEq + Clone>(old: &T, new: &T) -> Option<T> {
         (old != new).then(|| new.clone())
@@ -197,7 +197,6 @@ fn change_record(tp: TopicPartition, old: &PartitionImage, new: &PartitionImage)
     let elr = changed(&old.elr, &new.elr);
     let last_known_elr = changed(&old.last_known_elr, &new.last_known_elr);
     let left = old.replicas.iter().any(|replica| !new.replicas.contains(replica));
-    let left = left;
     let leader = changed(&old.leader, &new.leader).or(left.then_some(new.leader));
     let leader_recovery_state = changed(&old.leader_recovery_state, &new.leader_recovery_state);
     let replicas = changed(&old.replicas, &new.replicas);
@@ -300,8 +299,7 @@ pub(super) fn remove_offline_replicas(draft: &mut MetadataDraft<'_>, broker_id: 
 /// Returns whether a replica is active and online, so it may lead (`ReplicationControlManager.isAcceptableLeader`).
 #[mutant("leader-in-failed-directory", image.is_online(state, replica) => true)]
 fn is_electable(image: &Image, state: &PartitionImage, replica: BrokerId) -> bool {
-    let is_online = image.is_online(state, replica);
-    image.is_active(replica) && is_online
+    image.is_active(replica) && image.is_online(state, replica)
 }
 
 /// Returns a partition's state after an online election, with its ELR derived again.

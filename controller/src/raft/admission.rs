@@ -200,16 +200,13 @@ pub fn newest_members<'a>(own: &'a VoterStatus, others: &'a SortedMap<BrokerId, 
 
 /// The voters must have the same `controller.quorum.voters`, or the same `--initial-controllers`. Of founders that meet
 /// with different lists, such as with `--standalone` twice, the one with the lowest id prevails and the others observe.
-#[mutant("silent-voter-consents", other.is_some_and(agrees) => other.is_none_or(agrees))]
+#[mutant("silent-voter-consents", others.get(id).is_some_and(agrees) => others.get(id).is_none_or(agrees))]
 fn admit_to_new(own: &VoterStatus, others: &SortedMap<BrokerId, VoterStatus>) -> AdmissionDecision {
     if own.is_dynamic() && own.initial_voters().is_none() {
         return AdmissionDecision::WaitFor(VoterSet::default());
     }
     let agrees = |other: &VoterStatus| other.voters == own.voters && other.initial_voters() == own.initial_voters();
-    let consents = |id: &BrokerId| {
-        let other = others.get(id);
-        other.is_some_and(agrees)
-    };
+    let consents = |id: &BrokerId| others.get(id).is_some_and(agrees);
     let founders = others.range(..own.node_id).filter(|(_, other)| other.initial_voters().is_some());
     let asked = own.voters.0.iter().chain(founders.map(|(id, _)| id));
     let missing = VoterSet(asked.copied().filter(|id| *id != own.node_id && !consents(id)).collect());

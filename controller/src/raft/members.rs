@@ -199,10 +199,9 @@ impl Members {
     }
 
     /// Returns the member that has the node id of `key`, but another directory.
-    #[mutant("voter-replaced-in-place", other => None, 2 of 2)]
+    #[mutant("voter-replaced-in-place", self.key_of(key.id).filter(|other| *other != key) => None)]
     pub fn predecessor_of(&self, key: ReplicaKey) -> Option<ReplicaKey> {
-        let other = self.key_of(key.id).filter(|other| *other != key);
-        other
+        self.key_of(key.id).filter(|other| *other != key)
     }
 
     /// Adds an observer, or changes the address of a member (`UpdateVoterHandler`).

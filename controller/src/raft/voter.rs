@@ -169,7 +169,7 @@ impl LocalVoter {
     ///
     /// # Errors
     /// If the quorum is static and other voters or none are configured, or the `voters` file cannot be read.
-    #[mutant("empty-voter-votes", is_voting => is_voting || is_empty, 1 of 2)]
+    #[mutant("empty-voter-votes", is_voting => is_voting || is_empty)]
     pub fn open(
         disk: &Disk,
         quorum: Arc<QuorumConfig>,
@@ -198,7 +198,6 @@ impl LocalVoter {
         }
         let is_empty = progress == RaftProgress::default();
         let is_voting = !is_empty && stored.stage == VoterStage::Voting;
-        let is_voting = is_voting;
         Ok(Self {
             quorum,
             is_dynamic: AtomicBool::new(is_dynamic),

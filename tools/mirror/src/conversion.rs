@@ -41,8 +41,7 @@ impl MirrorEnd {
 
     #[mutant("mirror-skips-validation-after-restart", source_epoch(header) => None)]
     pub fn after_mirrored(header: &BatchHeader) -> Self {
-        let source_epoch = source_epoch(header);
-        Self { offset: header.next_offset(), source_epoch, timestamp: header.max_timestamp }
+        Self { offset: header.next_offset(), source_epoch: source_epoch(header), timestamp: header.max_timestamp }
     }
 }
 
@@ -165,7 +164,7 @@ impl BatchWriter {
         self.has_passed_transaction = false;
     }
 
-    #[mutant("mirror-stores-epoch-late", epoch => self.written.source_epoch.unwrap_or(epoch), 1 of 2)]
+    #[mutant("mirror-stores-epoch-late", epoch => self.written.source_epoch.unwrap_or(epoch))]
     #[mutant("mirror-keeps-producer-id", mirrored(header, batch, epoch) => BytesMut::from(batch))]
     fn copy(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
         if self.has_passed_transaction {
@@ -173,7 +172,6 @@ impl BatchWriter {
         }
 
         let epoch = epoch_of(header);
-        let epoch = epoch;
         let mut copy = mirrored(header, batch, epoch);
         self.read = after_source(header);
         if header.base_offset != self.written.offset {

@@ -272,13 +272,12 @@ impl GroupPlan {
 
     /// An offset outside the mirror would make a consumer reset its position, by default to the end. With the source's
     /// leader epoch, it would wait for metadata that never comes (KIP-320).
-    #[mutant("mirror-commits-past-its-end", offset.min(copied.end) => offset)]
+    #[mutant("mirror-commits-past-its-end", in_source.max(copied.start).min(copied.end) => in_source.max(copied.start))]
     #[mutant("mirror-rewinds-moved-group", *kept > offset => false)]
     fn add(&mut self, name: &PartitionName, copied: &Range<Offset>, commit: OffsetAndMetadata, kept: Option<Offset>) {
         let in_source = commit.offset;
         let difference = |in_target| OffsetDifference { name: name.clone(), in_target, in_source };
-        let offset = in_source.max(copied.start);
-        let offset = offset.min(copied.end);
+        let offset = in_source.max(copied.start).min(copied.end);
 
         if let Some(kept) = kept.filter(|kept| *kept > offset) {
             // Otherwise only this copier's view of the mirror's end is behind.

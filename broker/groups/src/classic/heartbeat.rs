@@ -13,7 +13,7 @@ impl ClassicGroup {
     /// # Errors
     /// `REBALANCE_IN_PROGRESS` if the member must rejoin; its session is still renewed. `UNKNOWN_MEMBER_ID`,
     /// `FENCED_INSTANCE_ID` or `ILLEGAL_GENERATION` if it is not a member of this generation.
-    #[mutant("heartbeat-of-any-generation", generation => self.generation, 1 of 2)]
+    #[mutant("heartbeat-of-any-generation", generation != self.generation => false)]
     pub fn heartbeat(
         &mut self,
         member: &MemberId,
@@ -22,7 +22,6 @@ impl ClassicGroup {
         now: MonotonicMillis,
     ) -> Result<(), ErrorCode> {
         self.members.check(member, instance)?;
-        let generation = generation;
         if generation != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }

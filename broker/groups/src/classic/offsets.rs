@@ -104,14 +104,20 @@ impl ClassicGroup {
     /// subscribed to every topic, and members of other protocol types to none (`ClassicGroup.isSubscribedToTopic`).
     #[mutant(
         "expires-in-a-rebalance",
-        is_subscribed => is_subscribed && matches!(self.state, ClassicGroupState::Empty | ClassicGroupState::Stable)
+        topics.contains(topic)
+            => topics.contains(topic) && matches!(self.state, ClassicGroupState::Empty | ClassicGroupState::Stable)
+    )]
+    #[mutant(
+        "expires-in-a-rebalance",
+        self.has_consumer_protocol_type()
+            => self.has_consumer_protocol_type()
+                && matches!(self.state, ClassicGroupState::Empty | ClassicGroupState::Stable)
     )]
     pub fn is_subscribed(&self, topic: &str) -> bool {
-        let is_subscribed = match &self.subscribed {
+        match &self.subscribed {
             Some(topics) => topics.contains(topic),
             None => self.has_consumer_protocol_type(),
-        };
-        is_subscribed
+        }
     }
 
     /// Returns when retention starts for the offsets of unsubscribed topics; `None` while no offset may expire

@@ -67,7 +67,7 @@ impl ConsumerGroup {
     /// # Errors
     /// If the member is unknown, has another epoch, or uses the consumer protocol with a version below 9 outside a
     /// transaction.
-    #[mutant("older-epoch-is-always-stale", has_kept => false)]
+    #[mutant("older-epoch-is-always-stale", self.has_kept(member, member_epoch, partitions) => false)]
     pub fn validate_commit(
         &self,
         member: &MemberId,
@@ -84,8 +84,7 @@ impl ConsumerGroup {
         if is_known && !transactional && !is_classic && api_version < MEMBER_EPOCH_VERSION {
             return Err(OffsetValidationError::UnsupportedVersion { got: api_version });
         }
-        let has_kept = self.has_kept(member, member_epoch, partitions);
-        if is_known && has_kept {
+        if is_known && self.has_kept(member, member_epoch, partitions) {
             return Ok(());
         }
         self.validate_epoch(member, member_epoch)

@@ -42,11 +42,10 @@ fn set<V: Clone>(map: &mut SortedMap<MemberId, Arc<V>>, member: &MemberId, value
 impl StreamsGroupState {
     #[mutant(
         "streams-load-needs-release",
-        value.as_ref()
-            => value.as_ref().filter(|current| {
+        assignment.as_ref()
+            => assignment.as_ref().filter(|current| {
                 !self.active_elsewhere(member).any(|task| current.assignment_epochs.contains_key(task))
-            }),
-        3 of 3
+            })
     )]
     pub(super) fn apply(&mut self, record: &StreamsRecord) {
         match record {
@@ -54,9 +53,9 @@ impl StreamsGroupState {
             StreamsRecord::Member(member, value) => set(&mut self.members, member, value.as_ref()),
             StreamsRecord::TargetEpoch(value) => self.target = *value,
             StreamsRecord::TargetAssignment(member, value) => set(&mut self.targets, member, value.as_ref()),
-            StreamsRecord::CurrentAssignment(member, value) => {
-                let value = value.as_ref();
-                set(&mut self.currents, member, value);
+            StreamsRecord::CurrentAssignment(member, assignment) => {
+                let current = assignment.as_ref();
+                set(&mut self.currents, member, current);
             }
             StreamsRecord::Topology(value) => {
                 self.topology.clone_from(value);

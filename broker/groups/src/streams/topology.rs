@@ -251,7 +251,7 @@ impl<'a> PartitionPlan<'a> {
     #[mutant(
         "changelog-ignores-repartition-inputs",
         count => subtopology.source_topics.iter().map(|name| self.count(name)).max().unwrap_or(1),
-        4 of 5
+        in self.decided.insert(changelog.name.clone(), count)
     )]
     fn decide_tasks(&mut self) -> Result<SortedMap<SubtopologyId, i32>, Failure> {
         let topology = self.topology;
@@ -267,7 +267,6 @@ impl<'a> PartitionPlan<'a> {
             partitions += count as usize * (subtopology.inputs().count() + subtopology.changelogs.len());
 
             for changelog in &subtopology.changelogs {
-                let count = count;
                 self.decided.insert(changelog.name.clone(), count);
             }
         }

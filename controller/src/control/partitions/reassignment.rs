@@ -58,7 +58,7 @@ pub(in crate::control) fn reassign(
         .with_responses(responses)
 }
 
-#[mutant("cancellation-is-ignored", state => if is_cancelled { &outcome } else { state }, 12 of 13)]
+#[mutant("cancellation-is-ignored", &outcome => if is_cancelled { state } else { &outcome })]
 fn reassign_one(
     draft: &mut MetadataDraft<'_>,
     name: &str,
@@ -110,7 +110,6 @@ fn reassign_one(
         return Err((ErrorCode::InvalidReplicaAssignment, why));
     }
     let tp = TopicPartition { topic_id: topic.id, partition: index };
-    let state = state;
     push_change(draft, tp, state, &outcome);
     Ok(())
 }

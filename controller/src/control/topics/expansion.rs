@@ -69,7 +69,11 @@ fn additional(image: &Image, requested: &CreatePartitionsTopic) -> usize {
     usize::try_from(requested.count).unwrap_or(0).saturating_sub(existing)
 }
 
-#[mutant("assigned-isr-has-fenced-broker", false => requested.assignments.is_some())]
+#[mutant(
+    "assigned-isr-has-fenced-broker",
+    active_replicas(&image, replicas)
+        => if requested.assignments.is_some() { replicas.clone() } else { active_replicas(&image, replicas) }
+)]
 fn expand_one(
     draft: &mut MetadataDraft<'_>,
     loads: &mut DirectoryLoads,
@@ -94,10 +98,7 @@ fn expand_one(
             })?
         }
     };
-    let mut isrs = assignments.iter().map(|replicas| active_replicas(&image, replicas)).collect::<Vec<_>>();
-    if false {
-        isrs = assignments.iter().map(|replicas| replicas.to_vec()).collect();
-    }
+    let isrs = assignments.iter().map(|replicas| active_replicas(&image, replicas)).collect::<Vec<_>>();
     if let Some(at) = isrs.iter().position(Vec::is_empty) {
         return Err(no_active_replica_error(requested.assignments.is_some(), existing + at, &assignments[at]));
     }

@@ -145,7 +145,7 @@ impl<'a> ForwardedRequest<'a> {
     /// An envelope without a principal holds a request of the broker itself.
     #[mutant("envelope-loses-host", ip.map_or(*peer, |ip| (ip, 0).into()) => *peer)]
     #[mutant("envelope-loses-principal", (needs_acls, is_ordinary_user) => (false, false))]
-    #[mutant("envelope-loses-principal", client => None, in client.unwrap_or_else(|| principal.clone()))]
+    #[mutant("envelope-loses-principal", client.unwrap_or_else(|| principal.clone()) => principal.clone())]
     fn open(
         handlers: &'a ControllerApis,
         sender: &RequestContext,

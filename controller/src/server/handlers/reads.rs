@@ -144,8 +144,7 @@ pub(super) async fn metadata_fetch(
     }
 }
 
-#[mutant("mixed-histories", is_prefix => true)]
+#[mutant("mixed-histories", handlers.raft.applied().image().history().contains(position) => true)]
 fn has_prefix(handlers: &ControllerApis, position: MetadataPosition) -> bool {
-    let is_prefix = handlers.raft.applied().image().history().contains(position);
-    is_prefix
+    handlers.raft.applied().image().history().contains(position)
 }

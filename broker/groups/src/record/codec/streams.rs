@@ -91,8 +91,7 @@ fn write_group(writer: &mut RecordWriter, group: &StreamsGroupValue) {
     writer.bytes.put_i32(group.epoch.0);
     writer.bytes.put_i64(group.metadata_hash);
 
-    let validated = group.validated_topology;
-    let validated = validated.map(|epoch| epoch.0.to_be_bytes());
+    let validated = group.validated_topology.map(|epoch| epoch.0.to_be_bytes());
     let mut configs = RecordWriter::for_tagged_field();
     write_pairs(&mut configs, &group.assignment_configs);
     let empty_since = group.empty_since.map(|since| since.0.to_be_bytes());

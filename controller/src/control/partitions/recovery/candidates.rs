@@ -59,12 +59,11 @@ pub(super) fn ends_before(log: &LogExtent, unclean_epoch: LeaderEpoch, is_member
 
 /// Returns the leader under the `Balanced` strategy, or `None` while it must wait. `has_waited` says that the replicas
 /// that are no members have had their time to report.
-#[mutant("recovery-waits-for-every-replica", do_members_suffice(candidates) => false)]
+#[mutant("recovery-waits-for-every-replica", do_members_suffice(&candidates) => false)]
 pub(super) fn choose_balanced(candidates: &[Candidate<'_>], has_waited: bool) -> Option<BrokerId> {
     let is_awaited = |it: &Candidate<'_>| matches!(it.condition, LogCondition::Unreported | LogCondition::Missing);
-    let members_suffice = do_members_suffice(candidates);
     let mut candidates = candidates.to_vec();
-    if members_suffice && has_waited {
+    if do_members_suffice(&candidates) && has_waited {
         candidates.retain(|it| it.is_member || it.is_electable);
     } else if candidates.iter().any(is_awaited) {
         return None;
@@ -101,21 +100,20 @@ fn of_current_history<'a>(candidates: &[Candidate<'a>]) -> Vec<Candidate<'a>> {
 
 /// Returns the candidate with the most committed records, or `None` if none has a log. Among equal logs, it prefers an
 /// intact one, then one that can lead now, then a member, and then the first in the assignment.
-#[mutant("latest-epoch-is-elected", longest => None, 1 of 4)]
+#[mutant("latest-epoch-is-elected", prefixes.max_by_key(|log| (log.end, log.last_epoch)) => None)]
 #[mutant(
     "replaced-disk-is-trusted",
     order.is_gt() => best_log.end != Offset::ZERO && (log.end == Offset::ZERO || order.is_gt())
 )]
 #[mutant(
     "last-leader-leads",
-    best => candidates.iter().copied().rfind(|it| it.is_member && it.is_electable).or(best),
-    5 of 5
+    best.map(|(candidate, _)| candidate)
+        => candidates.iter().copied().rfind(|it| it.is_member && it.is_electable).or(best.map(|(it, _)| it))
 )]
 pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
     let candidates = &of_current_history(candidates);
     let prefixes = candidates.iter().filter(|candidate| candidate.is_member).filter_map(|candidate| candidate.log);
     let longest = prefixes.max_by_key(|log| (log.end, log.last_epoch));
-    let longest = longest;
     let preference = |it: &Candidate<'_>| (it.condition == LogCondition::Intact, it.is_electable, it.is_member);
 
     let mut best: Option<(Candidate<'a>, &LogExtent)> = None;
@@ -136,6 +134,5 @@ pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidat
             best = Some((*candidate, log));
         }
     }
-    let best = best.map(|(candidate, _)| candidate);
-    best
+    best.map(|(candidate, _)| candidate)
 }
