@@ -343,7 +343,7 @@ impl FetchSessionCache {
         for (tp, params) in &requested[..] {
             session.put(tp.clone(), *params, None);
         }
-        for tp in forgotten.iter() {
+        for tp in forgotten {
             session.forget(tp);
         }
         let epoch = epoch.checked_add(1).unwrap_or(1);

@@ -117,8 +117,7 @@ fn replay<S: CoordinatorShard>(bytes: &[u8], loader: &mut S::Loader) -> u64 {
             continue;
         };
         for Record { key, value, .. } in decoded {
-            let key = key.as_deref();
-            if let Err(error) = S::load(loader, &header, key.unwrap_or_default(), value.as_deref()) {
+            if let Err(error) = S::load(loader, &header, key.as_deref().unwrap_or_default(), value.as_deref()) {
                 tracing::debug!(%error, "{} failed to decode a record", S::NAME);
                 skipped += 1;
             }

@@ -167,9 +167,8 @@ impl CommitBarrier {
     /// replicas. The operation may still take effect, and the client retries (`CoordinatorOperationExceptionHelper`).
     #[mutant("coordinator-responds-before-commit", self.end => Offset::ZERO)]
     pub async fn committed(&self, deadline: Instant) -> Result<(), ErrorCode> {
-        let end = self.end;
         let wait = match self.partition.lock() {
-            Ok(mut replica) => replica.wait_committed(self.leader_epoch, end),
+            Ok(mut replica) => replica.wait_committed(self.leader_epoch, self.end),
             Err(stalled) => Err(stalled.into()),
         };
         let outcome = match wait {

@@ -485,7 +485,7 @@ impl Fetch {
         "fetch-response-by-position",
         requested.partition
             => if self.follower.is_none() { &topic.partitions[partitions.len()] } else { requested }.partition,
-        1 of 3
+        in partition(requested.partition, fetched, self.isolation)
     )]
     fn response(mut self, mut results: ReadResults) -> ResponseAction {
         self.report_removals(&mut results);
@@ -508,8 +508,7 @@ impl Fetch {
                 partitions.push(match fetched {
                     Ok(fetched) => {
                         requested.record_bytes_out(length(&fetched));
-                        let index = requested.partition;
-                        partition(index, fetched, self.isolation)
+                        partition(requested.partition, fetched, self.isolation)
                     }
                     Err(error) => {
                         requested.record_failure();

@@ -82,7 +82,11 @@ impl RequestedCommits {
 /// Writes the valid offsets in one batch, and responds once the ISR has replicated it. An unknown partition gets
 /// `UNKNOWN_TOPIC_OR_PARTITION`, and the id of a deleted topic `UNKNOWN_TOPIC_ID`. If the member may not commit, all
 /// other partitions get the same error.
-#[mutant("offset-commit-needs-only-describe", AclOperation::Read => AclOperation::Describe, 2 of 2)]
+#[mutant(
+    "offset-commit-needs-only-describe",
+    AclOperation::Read => AclOperation::Describe,
+    in requested.find_authorized(context, AclOperation::Read, &image)
+)]
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,
@@ -90,13 +94,12 @@ pub(super) fn handle(
 ) -> HandlerResult {
     let image = services.metadata.image();
     let shard = shard_for(services, context, AclOperation::Read, request.group_id.as_str());
-    let operation = AclOperation::Read;
     let mut commits = RequestedCommits::default();
     for topic in &request.topics {
+        let requested = TopicRef::new(context.api_version >= TOPIC_IDS_SINCE, &topic.name, topic.topic_id);
         let found = match &shard {
             Err(ErrorCode::GroupAuthorizationFailed) => Err(ErrorCode::GroupAuthorizationFailed),
-            _ => TopicRef::new(context.api_version >= TOPIC_IDS_SINCE, &topic.name, topic.topic_id)
-                .find_authorized(context, operation, &image),
+            _ => requested.find_authorized(context, AclOperation::Read, &image),
         };
         for partition in &topic.partitions {
             let position = (partition.committed_offset, partition.committed_leader_epoch);

@@ -125,11 +125,8 @@ fn is_unserved(error: ErrorCode) -> bool {
 }
 
 /// Returns the code for an error of the coordinator: the client must ask again here, or else look up the coordinator.
-#[mutant(
-    "cut-off-coordinator-keeps-clients",
-    services.lifecycle.has_controller_within(services.server_config.session_timeout) => true
-)]
-#[mutant("unserved-fetch-is-always-redirected", !has_controller => true)]
+#[mutant("cut-off-coordinator-keeps-clients", may_be_fenced => false)]
+#[mutant("unserved-fetch-is-always-redirected", may_be_fenced => true)]
 fn error_for_client(services: &Services, group: &GroupId, error: ErrorCode) -> ErrorCode {
     if !is_unavailable(error) {
         return error;
@@ -138,8 +135,7 @@ fn error_for_client(services: &Services, group: &GroupId, error: ErrorCode) -> E
     let coordinator = coordinator_of(&services.metadata.image(), group.as_str());
     let is_elsewhere = coordinator.is_some_and(|coordinator| coordinator != local);
     // A broker that is cut off does not learn of its successor (`GroupCoordinatorService.handleOffsetFetchException`).
-    let has_controller = services.lifecycle.has_controller_within(services.server_config.session_timeout);
-    let may_be_fenced = !has_controller;
+    let may_be_fenced = !services.lifecycle.has_controller_within(services.server_config.session_timeout);
     if is_elsewhere || may_be_fenced { ErrorCode::NotCoordinator } else { ErrorCode::CoordinatorLoadInProgress }
 }
 

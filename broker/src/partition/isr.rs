@@ -294,12 +294,11 @@ impl FollowerProgress {
 
     /// Returns whether `broker_epoch` is older than one known from the metadata or from the follower's fetches. If so,
     /// a later incarnation may have lost the records that this fetch reports (KIP-903).
-    #[mutant("stale-broker-epoch", is_stale => false)]
+    #[mutant("stale-broker-epoch", registered.max(seen).is_some_and(|known| broker_epoch < known) => false)]
     pub fn is_stale(&self, follower: BrokerId, broker_epoch: BrokerEpoch, brokers: &impl BrokerLookup) -> bool {
         let registered = brokers.broker_epoch(follower);
         let seen = self.follower(follower).and_then(|follower| follower.progress).map(|progress| progress.broker_epoch);
-        let is_stale = registered.max(seen).is_some_and(|known| broker_epoch < known);
-        is_stale
+        registered.max(seen).is_some_and(|known| broker_epoch < known)
     }
 
     /// Records a follower's fetch, which confirms that it has all records below `fetch_offset`. Ignores other brokers.
@@ -523,12 +522,11 @@ impl FollowerProgress {
     /// Unlike Kafka's leader, it also checks the log directory. A follower whose disk has failed would otherwise hold
     /// back the high watermark for `replica.lag.time.max.ms`.
     #[mutant("stale-broker-epoch", registered == Some(progress.broker_epoch) => true)]
-    #[mutant("fenced-joins-isr", is_active => true)]
+    #[mutant("fenced-joins-isr", brokers.is_active(follower.broker_id) => true)]
     fn is_eligible(&self, follower: &Follower, brokers: &impl BrokerLookup) -> bool {
         let registered = brokers.broker_epoch(follower.broker_id);
-        let is_active = brokers.is_active(follower.broker_id);
         let same_incarnation = |progress: FetchState| registered == Some(progress.broker_epoch);
-        is_active
+        brokers.is_active(follower.broker_id)
             && follower.progress.is_some_and(same_incarnation)
             && !follower.is_ineligible
             && !brokers.has_offline_replica(follower.broker_id)

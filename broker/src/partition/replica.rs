@@ -300,15 +300,13 @@ impl Replica {
     }
 }
 
-#[mutant("checkpoint-without-clamp", clamped => checkpoint)]
+#[mutant("checkpoint-without-clamp", high_watermark => checkpoint)]
 #[mutant("lag-limit-too-long", context.lag_max => context.lag_max * 5)]
 fn initial_state(log: &Log, checkpoint: Option<Offset>, context: &ReplicaContext) -> PartitionState {
     let start = log.log_start_offset();
     let end = log.log_end_offset();
     let checkpoint = checkpoint.unwrap_or(start);
     sometimes!(checkpoint > end, "checkpointed high watermark exceeds the recovered log end offset");
-    let clamped = initial_high_watermark(checkpoint, start, end);
-    let high_watermark = clamped;
-    let lag_max = context.lag_max;
-    PartitionState::new(context.local, lag_max, (start, end), high_watermark)
+    let high_watermark = initial_high_watermark(checkpoint, start, end);
+    PartitionState::new(context.local, context.lag_max, (start, end), high_watermark)
 }

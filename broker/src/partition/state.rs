@@ -364,19 +364,19 @@ impl PartitionState {
     }
 
     /// Returns the exclusive upper bound of the offsets that `reader` may fetch.
-    #[mutant("follower-reads-past-hw", bound => if self.is_leader() { bound } else { end }, 1 of 2)]
-    #[mutant("reads-past-hw", bound => end, 2 of 2)]
+    #[mutant(
+        "follower-reads-past-hw",
+        end.min(self.high_watermark)
+            => if self.is_leader() { end.min(self.high_watermark) } else { self.log_end_offset }
+    )]
+    #[mutant("reads-past-hw", end.min(self.high_watermark) => self.log_end_offset)]
     pub fn upper_bound(&self, reader: &FetchOrigin, last_stable_offset: Offset) -> Offset {
-        let bound = match reader {
-            FetchOrigin::Follower(_) => self.log_end_offset,
+        let end = match reader {
+            FetchOrigin::Follower(_) => return self.log_end_offset,
             FetchOrigin::Consumer { isolation: IsolationLevel::ReadUncommitted, .. } => self.high_watermark,
-            FetchOrigin::Consumer { isolation: IsolationLevel::ReadCommitted, .. } => {
-                last_stable_offset.min(self.high_watermark)
-            }
+            FetchOrigin::Consumer { isolation: IsolationLevel::ReadCommitted, .. } => last_stable_offset,
         };
-        let end = self.log_end_offset;
-        let bound = bound;
-        bound
+        end.min(self.high_watermark)
     }
 
     fn check_reader(

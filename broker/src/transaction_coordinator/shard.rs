@@ -67,9 +67,8 @@ impl CoordinatorShard for HostedTransactions {
         StoredTransactions::new()
     }
 
-    #[mutant("transactions-dropped-on-load", value => None, 1 of 2)]
+    #[mutant("transactions-dropped-on-load", value => None)]
     fn load(stored: &mut Self::Loader, _: &BatchHeader, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError> {
-        let value = value;
         TransactionRecord::decode(key, value).map(|record| record.replay(stored))
     }
 

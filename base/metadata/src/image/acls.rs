@@ -118,9 +118,7 @@ impl AclImage {
         let Some(by_name) = self.patterns.get_mut(&key) else { return };
         let Some(PatternAcls(by_principal)) = by_name.get_mut(&acl.resource_name) else { return };
         let Some(acls) = by_principal.get_mut(&acl.principal).map(Arc::make_mut) else { return };
-        let Ok(at) = acls.binary_search(acl) else {
-            return;
-        };
+        let Ok(at) = acls.binary_search(acl) else { return };
         acls.remove(at);
         self.count -= 1;
         if acls.is_empty() {

@@ -116,7 +116,7 @@ impl Admission {
         Ok(if is_node_client_id(&client_id) { Plane::InterBroker } else { Plane::Client })
     }
 
-    #[mutant("one-listener-for-brokers", is_allowed => is_own)]
+    #[mutant("one-listener-for-brokers", is_allowed => self.role == ListenerRole::Shared)]
     async fn authenticate(
         &mut self,
         mut handshake: Handshake,
@@ -143,8 +143,7 @@ impl Admission {
         match plane {
             Plane::Client => {}
             Plane::InterBroker => {
-                let is_own = self.role == ListenerRole::Shared;
-                let is_allowed = is_own || info.has_cluster_action(&handler.security());
+                let is_allowed = self.role == ListenerRole::Shared || info.has_cluster_action(&handler.security());
                 if !is_allowed {
                     let listener = &*info.listener;
                     let principal = info.principal.name();

@@ -70,7 +70,7 @@ impl<S: TransactionalShard> Shard<S> {
     ///
     /// # Errors
     /// Those of [`Self::execute_write`]; `INVALID_PRODUCER_EPOCH` or `TRANSACTION_COORDINATOR_FENCED` if it is stale.
-    #[mutant("marker-waits-for-log-end", appended.last_offset.plus(1) => barrier.end, 2 of 2)]
+    #[mutant("marker-waits-for-log-end", end => barrier.end)]
     pub fn complete_transaction(&self, marker: &TransactionMarker) -> UncommittedResult<()> {
         let mut state = self.lock()?;
         let active = require_active(&mut state)?;

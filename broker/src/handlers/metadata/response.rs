@@ -37,7 +37,10 @@ pub(super) struct MetadataResult {
 }
 
 /// Builds the response to `request`. A request for all topics omits those that the principal may not describe.
-#[mutant("metadata-lists-hidden-topics", may_describe => true)]
+#[mutant(
+    "metadata-lists-hidden-topics",
+    context.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name)) => true
+)]
 pub(super) fn build(
     context: &RequestContext,
     view: ClusterView<'_>,
@@ -92,10 +95,8 @@ pub(super) fn build(
             topics.into_iter().map(describe_requested).collect()
         }
         _ => {
-            let is_visible = |topic: &&TopicImage| {
-                let may_describe = context.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name));
-                may_describe
-            };
+            let is_visible =
+                |topic: &&TopicImage| context.is_authorized(AclOperation::Describe, Resource::Topic(&topic.name));
             view.image.topics_by_name().filter(is_visible).map(describe).collect()
         }
     };

@@ -237,8 +237,7 @@ impl Offloader {
         }
 
         let next = Manifest { topic: placement.topic.clone(), ..tier.next_manifest(uploaded) };
-        let condition = PutCondition::Matches(version);
-        let written = self.remote.write_manifest(&placement.folder, &next, condition).await;
+        let written = self.remote.write_manifest(&placement.folder, &next, PutCondition::Matches(version)).await;
         sometimes!(written.is_err(), "a write of a manifest failed");
         let version = written?;
 

@@ -199,8 +199,7 @@ impl Replica {
     #[mutant("follower-takes-offloaded-for-deleted", data.offloaded_start => None)]
     fn follow_log_start(&mut self, data: &LeaderData<'_>) -> Result<(), LogError> {
         let end = self.state.log_end_offset();
-        let offloaded_start = data.offloaded_start;
-        let leader_start = offloaded_start.unwrap_or(LogStart::at(data.log_start_offset));
+        let leader_start = data.offloaded_start.unwrap_or(LogStart::at(data.log_start_offset));
         self.set_log_start(self.state.log_start().following(leader_start, end));
 
         // The leader's log start offset is below its high watermark, but this log may end before both.

@@ -30,7 +30,7 @@ impl PartitionState {
             } else {
                 committed.partition_epoch
             },
-        4 of 4
+        in progress.commit(committed.partition_epoch, committed.isr.clone())
     )]
     pub fn on_isr_response(&mut self, proposal: &IsrProposal, response: &IsrResponse, now: MonotonicMillis) -> bool {
         let ReplicaRole::Leader(progress) = &mut self.role else { return false };
@@ -44,8 +44,7 @@ impl PartitionState {
                 self.min_isr_ahead = Some(committed.min_isr);
             }
             self.partition_epoch = committed.partition_epoch;
-            let passed = committed.partition_epoch;
-            progress.commit(passed, committed.isr.clone());
+            progress.commit(committed.partition_epoch, committed.isr.clone());
         }
         if response.error == ErrorCode::IneligibleReplica {
             progress.back_off(now);

@@ -27,8 +27,7 @@ impl PartitionState {
     )]
     pub fn check_position(&self, position: &FetchPosition, reader: &FetchOrigin) -> Result<(), FetchRejection> {
         let leader_only = !matches!(reader, FetchOrigin::Consumer { leader_only: false, .. });
-        let requested = position.current_leader_epoch;
-        self.check_epoch(requested, leader_only)
+        self.check_epoch(position.current_leader_epoch, leader_only)
     }
 
     /// Renews the lease as of `at`, or revokes it, for the response to a fetch from `sent`. `committed` is the leader's
@@ -68,8 +67,10 @@ impl PartitionState {
     /// The follower must have half of its lease left. A fetch shows that the response to the one before has arrived.
     #[mutant(
         "redirect-outside-isr",
-        in_sync
-            => in_sync.or(candidates.iter().copied().find(|id| self.replicas.contains(id) && !self.isr().contains(id)))
+        progress.most_caught_up(&leased, position.fetch_offset)
+            => progress
+                .most_caught_up(&leased, position.fetch_offset)
+                .or(candidates.iter().copied().find(|id| self.replicas.contains(id) && !self.isr().contains(id)))
     )]
     pub fn preferred_read_replica(
         &self,
@@ -85,7 +86,6 @@ impl PartitionState {
                 && progress.fetch_times(*id).is_some_and(is_renewed)
         };
         let leased: Vec<BrokerId> = candidates.iter().copied().filter(has_lease).collect();
-        let in_sync = progress.most_caught_up(&leased, position.fetch_offset);
-        in_sync
+        progress.most_caught_up(&leased, position.fetch_offset)
     }
 }

@@ -128,7 +128,7 @@ impl ServerConnection {
         "connection-caches-acls",
         security
             => self.quotas.as_ref().map_or_else(|| self.shared.options.handler.security(), |(known, _)| known.clone()),
-        2 of 4
+        2 of 2
     )]
     async fn start(&mut self, ReceivedRequest { head, cost }: ReceivedRequest) -> Result<(), FrameError> {
         let options = &self.shared.options;
@@ -149,10 +149,8 @@ impl ServerConnection {
             self.client_id = head.client_id.as_deref().map(Arc::from);
             self.quotas = None;
         }
-        let security = security;
-        let quotas = self.quotas(&security);
         let context = RequestContext::new(self.info.clone(), &head, self.client_id.clone(), request.deadline, security);
-        let context = RequestContext { quotas, ..context };
+        let context = RequestContext { quotas: self.quotas(&context.security), ..context };
         let handler = &self.shared.options.handler;
         let reported = event::report_arrival(&self.info, &head);
         // A follower's fetches are this large by nature. Raft's messages and heartbeats never are.
