@@ -85,7 +85,7 @@ fn data(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> Valu
         "outcomes": outcomes(scenario, outcome),
         "findings": outcome.findings.iter().map(finding).collect::<Vec<_>>(),
         "omitted_steps": outcome.omission_sentences(), "caveats": outcome.caveat_sentences(),
-        "open_questions": outcome.doubts.open.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "open_questions": outcome.questions.open.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "is_inconclusive": outcome.is_inconclusive(),
         "explanation": outcome.service.as_ref().map(|service| &service.explanation),
         "records": {

@@ -45,7 +45,7 @@
 //! | [`LogContents`] | What must a consumer or a coordinator find in a log? |
 //! | [`ServedLog`] | Where does the log of one replica start and end for its readers? |
 //! | [`Availability`] | Since when has a partition, or the quorum, been able to serve? |
-//! | [`Excuses`] | Does a loss of data explain what a client has seen? |
+//! | [`ExemptionRules`] | Does a loss of data explain what a client has seen? |
 //! | [`FaultBudget`] | Can the cluster take one more fault without losing records? |
 
 use crate::time::SimTime;
@@ -107,7 +107,7 @@ pub use mirrors::{MirrorTopic, Mirrors};
 pub use nodes::{Node, Nodes};
 pub use objects::{StoredObject, StoredObjects};
 pub use questions::{
-    AnswerSource, Availability, ConfigView, CoreStatus, Excuses, FaultBudget, LastingFaults, LogContents,
+    AnswerSource, Availability, ConfigView, CoreStatus, ExemptionRules, FaultBudget, LastingFaults, LogContents,
     LogDivergence, ReplicationView, ServedLog,
 };
 pub use quorum::VoterChanges;

@@ -4,9 +4,9 @@
 //!
 //! These runs are not deterministic: they use real time and the operating system's scheduler.
 
-mod doubts;
 mod judgement;
 mod limits;
+mod open_questions;
 mod phases;
 mod programs;
 mod with_command;
@@ -16,8 +16,8 @@ pub use with_command::{load_for_test, play_during};
 
 use crate::commands::{batch::EXIT_INCONCLUSIVE, batch_report::HOW_TO_WAIVE, results};
 use cli::output::{CliError, OutputFormat, print_json};
-use doubts::Participants;
 use judgement::HistoryRecorder;
+use open_questions::Participants;
 use runtime::{task, time};
 use service_testing::jobs;
 use sim::{
@@ -179,7 +179,7 @@ impl ClusterRunArgs {
                 by_topic = Some(judgement::outcomes_by_topic(&scenario, &history, &played));
             }
             let mut outcome = judgement::judge(&scenario, &history, &played);
-            doubts::add(&mut outcome, &scenario, &played, participants);
+            open_questions::add(&mut outcome, &scenario, &played, participants);
             Ok(outcome)
         };
         let result = runtime::select! {
@@ -213,12 +213,12 @@ impl ClusterRunArgs {
             let prefix = variant.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
             print!("{}", results::wrap(&format!("{prefix}{}", self.verdict(outcome)), ""));
             print!("{}", results::service_explanation(outcome.service.as_ref(), ""));
-            let doubts = results::doubt_paragraphs(outcome.failure.as_ref(), &outcome.doubts);
-            for paragraph in outcome.checked_sentence().into_iter().chain(doubts).chain(outcome.caveat_sentences()) {
+            let questions = results::question_paragraphs(outcome.failure.as_ref(), &outcome.questions);
+            for paragraph in outcome.checked_sentence().into_iter().chain(questions).chain(outcome.caveat_sentences()) {
                 print!("{}", results::wrap(&paragraph, "  "));
             }
             if outcome.is_inconclusive() && outcome.pending().is_none() {
-                println!("  {HOW_TO_WAIVE}\n      {}", outcome.doubts.waivers());
+                println!("  {HOW_TO_WAIVE}\n      {}", outcome.questions.waivers());
             }
         }
     }
@@ -230,7 +230,7 @@ impl ClusterRunArgs {
                 "variant": variant,
                 "status": results::run_status(outcome).to_lowercase(),
                 "passed": outcome.has_passed(),
-                "questions": outcome.doubts,
+                "questions": outcome.questions,
                 "violations": outcome.violations(),
                 "checked": outcome.checked,
                 "exemptions": outcome.exemptions,

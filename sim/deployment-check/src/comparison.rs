@@ -38,7 +38,7 @@ use collections::{SortedMap, SortedSet};
 use differences::{CheckedSide, Difference};
 use findings::RunFindings;
 use gate_report::GateReport;
-use scenario::doubt::Doubt;
+use scenario::open_question::OpenQuestion;
 use sim::batch::{BatchError, advice::AdviceCase};
 
 /// The number of further seeds with which both sides repeat a failure that looks worse.
@@ -54,10 +54,10 @@ pub(crate) struct ProposedChange<'a> {
     settings: Vec<SettingChange>,
     /// A sentence on the edits of the input that are not among them.
     unseen: Option<String>,
-    /// The doubts about the input that may hide a part of the change, even if the baseline has them too.
-    edited: Vec<Doubt>,
-    /// The doubts that the change raises, although neither side has them.
-    raised: Vec<Doubt>,
+    /// The open questions about the input that may hide a part of the change, even if the baseline has them too.
+    edited: Vec<OpenQuestion>,
+    /// The open questions that the change raises, although neither side has them.
+    raised: Vec<OpenQuestion>,
     /// The operation, which is empty for a change of settings.
     rehearsal: Rehearsal,
 }
@@ -69,8 +69,8 @@ impl<'a> ProposedChange<'a> {
         let unseen = edits::unseen_edits(&old.files, &input.reading.files, &settings);
         // A running cluster has no lines to compare.
         let unseen = unseen.filter(|_| !input.has_running_cluster);
-        let edited = unread::edited_doubts(&old.plan.layout, &new.layout);
-        let raised = unchecked::doubts(&old.deployment, &input.reading.deployment);
+        let edited = unread::edited_questions(&old.plan.layout, &new.layout);
+        let raised = unchecked::questions(&old.deployment, &input.reading.deployment);
         Self { old: &old.plan, new, settings, unseen, edited, raised, rehearsal: Rehearsal::default() }
     }
 

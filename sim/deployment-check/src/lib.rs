@@ -10,8 +10,8 @@
 //! 5. `standard` has the timelines of those failures, what a sound deployment achieves in each, and the known
 //!    incidents. With the plan, they give ordinary scenarios.
 //! 6. `runs` executes these in the simulator, and then again with each change of configuration that may help.
-//! 7. The `verdict` turns the promises that the runs have broken into weaknesses, and collects the doubts. If the only
-//!    one is about an `unnamed_library`, further runs settle it.
+//! 7. The `verdict` turns the promises that the runs have broken into weaknesses, and collects the open questions. If
+//!    the only one is about an `unnamed_library`, further runs settle it.
 //! 8. The `report` shows it all as text, JSON, Markdown and HTML.
 //!
 //! To judge a change, the `comparison` takes two deployments through these steps, and fails only what gets worse. The

@@ -4,7 +4,7 @@
 //! that of the client's library. Where a platform has another default, the key is present.
 
 use collections::{SortedMap, SortedSet};
-use scenario::{ScenarioError, doubt::Doubt};
+use scenario::{ScenarioError, open_question::OpenQuestion};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -35,7 +35,7 @@ pub(crate) struct Deployment {
     pub topics: Vec<Topic>,
     /// The producers and consumers that the input configures.
     pub clients: Vec<Client>,
-    /// Sentences on what the input left open, and what stands in for it. A result states them. They are no doubts.
+    /// Sentences on what the input left open, and what stands in for it. A result states them. They raise no question.
     pub assumptions: Vec<String>,
     /// What matters and could not be read. Each makes a result inconclusive.
     pub gaps: Vec<Gap>,
@@ -347,9 +347,11 @@ pub(crate) struct Gap {
 }
 
 impl Gap {
-    /// Returns the doubt that the gap raises about every run.
-    pub fn doubt(&self) -> Doubt {
-        Doubt::new(&self.id, &self.cause, &self.remedy).with_value(&self.value).at(&self.origin.file, self.origin.line)
+    /// Returns the question that the gap raises about every run.
+    pub fn question(&self) -> OpenQuestion {
+        OpenQuestion::new(&self.id, &self.cause, &self.remedy)
+            .with_value(&self.value)
+            .at(&self.origin.file, self.origin.line)
     }
 }
 

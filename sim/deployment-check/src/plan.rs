@@ -47,7 +47,7 @@ use protocol::topic_name::OFFSETS_TOPIC;
 use scenario::{
     ClusterSpec, Defaults, IgnoredProperties, InvalidValue, KafkaVersion, Library, PropertyMap, Scenario,
     ScenarioError, TimeSpan, TopicSpec,
-    doubt::{Doubt, Waiver},
+    open_question::{OpenQuestion, Waiver},
 };
 use sifting::Sieve;
 use sim::{batch::BatchError, loading};
@@ -71,7 +71,7 @@ pub struct CheckOptions {
     pub kafka: Option<KafkaVersion>,
     /// The library of the default clients, which stand in if the deployment has none.
     pub library: Option<Library>,
-    /// The doubts that the user has looked into.
+    /// The questions that the user has looked into.
     pub accept: Vec<Waiver>,
     /// The longest outage that a single failure may cause. The default is 45 s.
     pub outage_max: Option<Duration>,
@@ -91,9 +91,9 @@ pub(crate) struct CheckPlan {
     pub subjects: Vec<Subject>,
     /// What stands in for the things that the input leaves open.
     pub assumptions: Vec<Assumption>,
-    /// The open doubts that count whichever failures run: those about what could not be read, on which the static
-    /// results rest too, and without a subject all doubts about the input.
-    pub doubts_without_runs: Vec<Doubt>,
+    /// The open questions that count whichever failures run: those about what could not be read, on which the static
+    /// results rest too, and without a subject all those about the input.
+    pub questions_without_runs: Vec<OpenQuestion>,
     /// The keys that no run uses.
     pub ignored: IgnoredProperties,
     /// The longest outage that a single failure may cause.
@@ -135,7 +135,7 @@ impl CheckPlan {
             outage_max: options.outage_max.unwrap_or(OUTAGE_MAX),
             reduces: !options.simulates_everything,
             subjects: Vec::new(),
-            doubts_without_runs: Vec::new(),
+            questions_without_runs: Vec::new(),
             layout,
             survey,
             classes,
@@ -143,9 +143,12 @@ impl CheckPlan {
             node_properties,
         };
         plan.subjects = plan.pair_up(&common)?;
-        plan.doubts_without_runs =
-            if plan.subjects.is_empty() { common.doubts } else { deployment.gaps.iter().map(Gap::doubt).collect() };
-        plan.doubts_without_runs.retain(|doubt| !options.accept.iter().any(|waiver| waiver.covers(doubt)));
+        plan.questions_without_runs = if plan.subjects.is_empty() {
+            common.open_questions
+        } else {
+            deployment.gaps.iter().map(Gap::question).collect()
+        };
+        plan.questions_without_runs.retain(|question| !options.accept.iter().any(|waiver| waiver.covers(question)));
         Ok(plan)
     }
 
@@ -224,11 +227,11 @@ pub(crate) fn misuse(message: impl Into<String>) -> ScenarioError {
     Origin::default().error(message.into())
 }
 
-/// Returns what all scenarios of a deployment share: the server properties, the offsets topic, doubts and waivers.
+/// Returns what all scenarios of a deployment share: the server properties, the offsets topic, questions and waivers.
 fn common_scenario(layout: &Layout, options: &CheckOptions, sieve: &mut Sieve) -> Result<Scenario, ScenarioError> {
     let mut cluster: ClusterSpec = sieve.cluster.clone();
-    let mut doubts = sieve.server_doubts.clone();
-    doubts.extend(layout.deployment.gaps.iter().map(Gap::doubt));
+    let mut open_questions = sieve.server_questions.clone();
+    open_questions.extend(layout.deployment.gaps.iter().map(Gap::question));
 
     // A group and a transactional producer each use one partition of their internal topic.
     for internal in &layout::INTERNAL_TOPICS {
@@ -252,7 +255,7 @@ fn common_scenario(layout: &Layout, options: &CheckOptions, sieve: &mut Sieve) -
         duration: TimeSpan::millis(5_000),
         cluster,
         offsets_topic,
-        doubts,
+        open_questions,
         accept: options.accept.clone(),
         ..Scenario::default()
     })

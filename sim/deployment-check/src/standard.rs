@@ -16,7 +16,7 @@ use crate::real_names::RealNames;
 use collections::SortedSet;
 use history::outcomes::OutcomeName;
 use incidents::AppliedIncident;
-use scenario::{Bounds, Expect, Scenario, doubt::SPEED, fault::FaultKind};
+use scenario::{Bounds, Expect, Scenario, fault::FaultKind, open_question::SPEED};
 use std::time::Duration;
 
 /// An outage that covers so much of a fault's end has waited for it. That of a consumer can start late, because it

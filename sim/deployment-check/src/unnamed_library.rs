@@ -1,7 +1,7 @@
 //! Finds out whether it matters that the file of a client names no library.
 //!
-//! The runs take Java's clients for such a file. If only that doubt keeps the check from passing, the failures run
-//! again with librdkafka, until one shows a weakness. The doubt then says so. If all pass, it is removed.
+//! The runs take Java's clients for such a file. If only that question keeps the check from passing, the failures run
+//! again with librdkafka, until one shows a weakness. The question then says so. If all pass, it is removed.
 
 use crate::{
     check::CheckRequest,
@@ -11,7 +11,7 @@ use crate::{
     verdict::{CheckStatus, CheckVerdict},
 };
 use collections::SortedSet;
-use scenario::{Library, doubt::Doubt};
+use scenario::{Library, open_question::OpenQuestion};
 use sim::batch::BatchError;
 
 /// What the failures do with librdkafka.
@@ -24,12 +24,12 @@ enum LibraryResult {
     Unknown,
 }
 
-fn is_about_library(doubt: &Doubt) -> bool {
-    doubt.id == Doubt::unnamed_library("").id
+fn is_about_library(question: &OpenQuestion) -> bool {
+    question.id == OpenQuestion::unnamed_library("").id
 }
 
-/// Removes the doubt about the library from the `rows` of a plan if it cannot change their verdict, or else says in it
-/// how it does.
+/// Removes the question about the library from the `rows` of a plan if it cannot change their verdict, or else says in
+/// it how it does.
 ///
 /// # Errors
 /// A process cannot be started, or a file cannot be written.
@@ -39,18 +39,18 @@ pub(crate) fn settle(
     rows: &mut [CheckedFailure],
     executor: &mut Executor<'_>,
 ) -> Result<(), BatchError> {
-    let CheckVerdict { status, doubts, .. } = CheckVerdict::of(plan, rows, &[]);
-    if status != CheckStatus::Inconclusive || doubts.is_empty() || !doubts.iter().all(is_about_library) {
+    let CheckVerdict { status, open_questions: open, .. } = CheckVerdict::of(plan, rows, &[]);
+    if status != CheckStatus::Inconclusive || open.is_empty() || !open.iter().all(is_about_library) {
         return Ok(());
     }
 
     let result = run_with_librdkafka(request, executor)?;
     for (_, run) in rows.iter_mut().flat_map(|row| &mut row.runs) {
         match &result {
-            LibraryResult::Passes => run.doubts.open.retain(|doubt| !is_about_library(doubt)),
+            LibraryResult::Passes => run.questions.open.retain(|question| !is_about_library(question)),
             LibraryResult::Fails(weakness) => {
-                for doubt in run.doubts.open.iter_mut().filter(|doubt| is_about_library(doubt)) {
-                    doubt.cause =
+                for question in run.questions.open.iter_mut().filter(|question| is_about_library(question)) {
+                    question.cause =
                         format!("the file names no client library. Java's passes, but with librdkafka, {weakness}");
                 }
             }
@@ -83,7 +83,7 @@ fn run_with_librdkafka(request: &CheckRequest, executor: &mut Executor<'_>) -> R
             let amount = outcome.format(row.worst().get(outcome).unwrap_or_default());
             return Ok(LibraryResult::Fails(format!("{name} is {amount} in {}", row.failure.name)));
         }
-        if row.failed_run().is_some() || row.doubts().next().is_some() {
+        if row.failed_run().is_some() || row.questions().next().is_some() {
             result = LibraryResult::Unknown;
         }
     }

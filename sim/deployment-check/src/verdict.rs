@@ -1,4 +1,4 @@
-//! Pure. Whether a deployment passes its check, and if not, its weaknesses and the doubts about it.
+//! Pure. Whether a deployment passes its check, and if not, its weaknesses and the open questions about it.
 
 mod limits;
 pub(crate) mod shortfalls;
@@ -13,7 +13,7 @@ use protocol::wording::{counted, counted_as};
 use scenario::{
     TimeSpan,
     advice::Trial,
-    doubt::{Doubt, Waiver},
+    open_question::{OpenQuestion, Waiver},
 };
 use serde::{Serialize, Serializer};
 use sim::{
@@ -26,7 +26,7 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckStatus {
-    /// There is neither a weakness nor a doubt.
+    /// There is neither a weakness nor an open question.
     Ok,
     /// There is no weakness, but Kafka might do worse than the runs.
     Inconclusive,
@@ -81,10 +81,9 @@ pub(crate) struct CheckVerdict {
     pub headline: Headline,
     /// The static weaknesses, and then those that runs have shown.
     pub weaknesses: Vec<Weakness>,
-    /// The open doubts, one for each id and value.
-    #[serde(rename = "open_questions")]
-    pub doubts: Vec<Doubt>,
-    /// The waivers that have removed a doubt.
+    /// The open questions, one for each id and value.
+    pub open_questions: Vec<OpenQuestion>,
+    /// The waivers that have closed a question.
     pub accepted: SortedSet<Waiver>,
     /// A loss that this version of Kafka has with any settings, and its cure. It fails no check.
     pub known_risk: Option<String>,
@@ -99,7 +98,7 @@ impl CheckVerdict {
 
         // That Kafka might do even worse in a failure with a weakness changes nothing.
         let passed = rows.iter().filter(|row| row.broken_promises(plan.outage_max).is_empty());
-        let mut doubts = plan.doubts_without_runs.clone();
+        let mut open_questions = plan.questions_without_runs.clone();
         for row in passed {
             // Nor does a harm that another failure has already done to the same topics and applications.
             let scope = &row.failure.scope;
@@ -107,16 +106,17 @@ impl CheckVerdict {
                 other.failure.scope.topics == scope.topics && other.failure.scope.clients == scope.clients
             });
             let shown: Vec<_> = alike.flat_map(|other| other.broken_promises(plan.outage_max)).collect();
-            let is_news = |doubt: &&Doubt| doubt.outcomes.iter().any(|outcome| !shown.contains(outcome));
-            doubts.extend(row.doubts().filter(is_news).cloned());
+            let is_news = |question: &&OpenQuestion| question.outcomes.iter().any(|outcome| !shown.contains(outcome));
+            open_questions.extend(row.questions().filter(is_news).cloned());
         }
         // But the weakness itself may rest on an input that was not understood.
-        doubts.extend(rows.iter().flat_map(CheckedFailure::doubts).filter(|doubt| doubt.file.is_some()).cloned());
-        doubts.sort_by(|one, other| (one.file.is_none(), one).cmp(&(other.file.is_none(), other)));
-        doubts.dedup_by(|one, other| one.id == other.id && one.value == other.value);
+        let of_runs = rows.iter().flat_map(CheckedFailure::questions);
+        open_questions.extend(of_runs.filter(|question| question.file.is_some()).cloned());
+        open_questions.sort_by(|one, other| (one.file.is_none(), one).cmp(&(other.file.is_none(), other)));
+        open_questions.dedup_by(|one, other| one.id == other.id && one.value == other.value);
 
         let runs = || rows.iter().flat_map(|row| &row.runs).map(|(_, run)| run);
-        let accepted: SortedSet<Waiver> = runs().flat_map(|run| run.doubts.accepted.clone()).collect();
+        let accepted: SortedSet<Waiver> = runs().flat_map(|run| run.questions.accepted.clone()).collect();
         let unfinished = rows.iter().filter(|row| row.failed_run().is_some()).map(|row| row.failure.name);
         let mut unfinished = Vec::from_iter(unfinished);
         unfinished.dedup();
@@ -129,8 +129,8 @@ impl CheckVerdict {
             (CheckStatus::Fail, counted_as(weaknesses.len(), "weakness", "weaknesses"))
         } else if !unfinished.is_empty() {
             (CheckStatus::Inconclusive, format!("with these settings, {unfinished} did not run as planned"))
-        } else if !doubts.is_empty() {
-            (CheckStatus::Inconclusive, format!("no weakness, but {}", counted(doubts.len(), "open question")))
+        } else if !open_questions.is_empty() {
+            (CheckStatus::Inconclusive, format!("no weakness, but {}", counted(open_questions.len(), "open question")))
         } else {
             (CheckStatus::Ok, passing_reason(plan, rows))
         };
@@ -139,7 +139,7 @@ impl CheckVerdict {
             status,
             headline: Headline::new(status, reason),
             weaknesses,
-            doubts,
+            open_questions,
             accepted,
             known_risk: limits::known_risk(plan),
             coverage: limits::coverage(plan),
@@ -148,7 +148,7 @@ impl CheckVerdict {
         verdict
     }
 
-    /// Counts the known risk and the accepted doubts in a new headline, if that says `ok`.
+    /// Counts the known risk and the accepted questions in a new headline, if that says `ok`.
     pub fn add_reservations(&mut self) {
         let mut reservations = Vec::new();
         if self.known_risk.is_some() {
@@ -181,8 +181,8 @@ impl CheckVerdict {
         for Weakness { what, cure, .. } in further {
             text += &item(what, cure);
         }
-        for doubt in &self.doubts {
-            text += &item(&format!("Open question: {doubt}."), &waiving(doubt));
+        for question in &self.open_questions {
+            text += &item(&format!("Open question: {question}."), &waiving(question));
         }
         for paragraph in self.limits() {
             text += &wrap(&paragraph, "");
@@ -191,9 +191,10 @@ impl CheckVerdict {
     }
 }
 
-/// Says which option waives a doubt.
-pub(crate) fn waiving(doubt: &Doubt) -> String {
-    let name = if doubt.value.is_empty() { doubt.id.clone() } else { format!("{}={}", doubt.id, doubt.value) };
+/// Says which option waives an open question.
+pub(crate) fn waiving(question: &OpenQuestion) -> String {
+    let name =
+        if question.value.is_empty() { question.id.clone() } else { format!("{}={}", question.id, question.value) };
     format!("If the result holds all the same: --accept {} REASON", quoted(&name))
 }
 

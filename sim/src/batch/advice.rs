@@ -54,7 +54,7 @@ fn why_not_passed(run: &RunOutcome) -> String {
     if run.failure.is_some() {
         return run.verdict();
     }
-    Vec::from_iter(run.doubts.open.iter().map(|doubt| format!("Open question: {doubt}."))).join(" ")
+    Vec::from_iter(run.questions.open.iter().map(|question| format!("Open question: {question}."))).join(" ")
 }
 
 impl AdviceCase {

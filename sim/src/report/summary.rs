@@ -8,7 +8,7 @@ use crate::{
 };
 use collections::SortedMap;
 use history::outcomes::Outcomes;
-use scenario::{Variant, doubt::RunDoubts};
+use scenario::{Variant, open_question::RunQuestions};
 use serde::{Deserialize, Serialize};
 use std::hash::Hasher;
 
@@ -51,8 +51,7 @@ pub struct RunSummary {
     /// The causes of the outcomes that are not zero.
     pub findings: Vec<Finding>,
     /// The reasons why Kafka might do worse.
-    #[serde(rename = "questions")]
-    pub doubts: RunDoubts,
+    pub questions: RunQuestions,
     /// What else limits the result.
     pub caveats: Vec<String>,
     /// The number of events in the trace.
@@ -93,7 +92,7 @@ impl RunSummary {
             failure: outcome.failure.clone(),
             outcomes: outcome.outcomes,
             findings: outcome.findings.clone(),
-            doubts: outcome.doubts.clone(),
+            questions: outcome.questions.clone(),
             caveats: outcome.caveat_sentences(),
             events: outcome.events,
             virtual_seconds: outcome.virtual_seconds,

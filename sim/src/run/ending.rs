@@ -361,7 +361,7 @@ impl Runner {
         let is_complete = |topic: &str| partitions(topic).iter().all(|(tp, _)| !ledger.losses.has_loss(*tp));
         let readers = running.readers().into_iter().filter(|(_, topic)| is_complete(topic));
         // After a data loss, a transaction may hold back `read_committed` consumers for ever.
-        let may_hang = self.scenario.has_transactions() && !ledger.excuses().guarantees_transactions();
+        let may_hang = self.scenario.has_transactions() && !ledger.exemption_rules().guarantees_transactions();
         let readers = readers.filter(|(reader, _)| !may_hang || !ledger.client_transactions.is_read_committed(*reader));
         let is_checked = |topic: &str| is_checked(topic) && (is_written(topic) || !self.scenario.is_recreated(topic));
         for (reader, topic) in readers.filter(|(_, topic)| is_checked(topic)) {
@@ -385,7 +385,7 @@ impl Runner {
                 && (self.scenario.may_invalidate_positions()
                     || partitions(&load.topic)
                         .iter()
-                        .any(|(tp, _)| ledger.excuses().may_lack_position(&load.group(), *tp)));
+                        .any(|(tp, _)| ledger.exemption_rules().may_lack_position(&load.group(), *tp)));
             let coordinator = ledger.metadata.offsets_partition(&load.group());
             let has_coordinator = offline.iter().all(|partition| Some(partition.tp) != coordinator);
             let may_lag = ledger.setup.slow_groups.contains_key(&load.group())
@@ -438,7 +438,7 @@ impl Runner {
     /// Returns whether the run has transactions, and no lost or offline partition can keep one open, as in Kafka.
     pub(super) fn expects_transactions_to_end(&self) -> bool {
         self.scenario.has_transactions()
-            && self.cluster.ledger().excuses().guarantees_transactions()
+            && self.cluster.ledger().exemption_rules().guarantees_transactions()
             && self.offline_partitions().is_empty()
     }
 

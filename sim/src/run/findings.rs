@@ -210,7 +210,7 @@ impl Explainer<'_> {
         let cause = if self.ledger.client_transactions.stats().forgiven > 0 {
             "A request that had timed out arrived late, and acted on its producer's next transaction (KAFKA-17754). \
              Before transaction version 2 (KIP-890), a broker cannot tell the two apart."
-        } else if !self.ledger.excuses().guarantees_transactions() {
+        } else if !self.ledger.exemption_rules().guarantees_transactions() {
             "The faults destroyed a record or a marker of a transaction, or its state in __transaction_state."
         } else if !self.ledger.guarantees.is_all_durable() {
             "The faults destroyed every copy of a record or an offset of a transaction."
@@ -255,7 +255,7 @@ impl Explainer<'_> {
             format!("A transaction that never ends holds back every read_committed consumer. {}", self.why_broken())
         } else if measured.outcomes.offline != Some(0) {
             format!("{reader} cannot continue while its partition or its coordinator is offline.")
-        } else if unread.group.is_some_and(|group| self.ledger.excuses().may_lack_position(group, unread.tp)) {
+        } else if unread.group.is_some_and(|group| self.ledger.exemption_rules().may_lack_position(group, unread.tp)) {
             format!("{reader} had no valid position. With auto.offset.reset=none, it then waits for an operator.")
         } else if unread.group.is_some_and(|group| self.crashes_on_poison(group)) {
             "A member crashes at a poison record. The next one starts from the committed offset, and gets it again."

@@ -11,7 +11,7 @@ use collections::SortedMap;
 use history::outcomes::{DelaySeries, Fates, OutcomeName, Outcomes};
 use scenario::{
     FailureKind, MissedExpectation, RunFailure,
-    doubt::{Caveat, RunDoubts},
+    open_question::{Caveat, RunQuestions},
     schedule::OmittedStep,
 };
 use serde::{Deserialize, Serialize};
@@ -40,8 +40,9 @@ pub struct RunOutcome {
     /// The causes of the outcomes that are not zero, also in a run that passed. Those of missed expectations are first.
     pub findings: Vec<Finding>,
     /// The reasons why Kafka might do worse.
-    pub doubts: RunDoubts,
-    /// What else limits the result, besides the open doubts.
+    #[serde(rename = "doubts")]
+    pub questions: RunQuestions,
+    /// What else limits the result, besides the open questions.
     pub caveats: Vec<Caveat>,
     /// Each optional step that did not happen, with the reason. All steps of a sweep are optional.
     pub omitted_steps: Vec<OmittedStep>,
@@ -137,9 +138,10 @@ impl RunOutcome {
         self.omitted_steps.iter().map(|step| step.description.clone()).collect()
     }
 
-    /// Returns whether the run is `ok`: it has not failed, no doubt concerns an expectation, and no input is pending.
+    /// Returns whether the run is `ok`: it has not failed, no open question concerns an expectation, and no input is
+    /// pending.
     pub fn has_passed(&self) -> bool {
-        self.failure.is_none() && self.doubts.open.is_empty() && self.pending().is_none()
+        self.failure.is_none() && self.questions.open.is_empty() && self.pending().is_none()
     }
 
     /// Returns the input that the user's service had neither finished nor lost at the end, as a clause.

@@ -1,4 +1,4 @@
-//! Pure. Finds the situations of a run on which its doubts depend, in the events that explain its outcomes.
+//! Pure. Finds the situations of a run on which its open questions depend, in the events that explain its outcomes.
 
 use crate::{
     event::FIRST_CLIENT,
@@ -11,11 +11,11 @@ use collections::SortedSet;
 use metadata::config::topic_keys;
 use scenario::{
     Scenario, Workload,
-    doubt::Situation,
     fault::{FaultKind, NetworkEffect, ProcessEffect, TargetKind},
+    open_question::Situation,
 };
 
-/// Returns the value of [`scenario::doubt::RunFacts::observed`].
+/// Returns the value of [`scenario::open_question::RunFacts::observed`].
 pub(super) fn observed(scenario: &Scenario, causes: &Causes, ledger: &Ledger) -> SortedSet<Situation> {
     let image = &ledger.metadata.image;
     let mut situations = SortedSet::new();

@@ -7,8 +7,8 @@ use history::outcomes::{
 };
 use scenario::{
     Defaults, ProducerTraffic, Scenario, Workload, WorkloadKind,
-    doubt::{AVAILABILITY, Doubt, SPEED},
     fault::FaultKind,
+    open_question::{AVAILABILITY, OpenQuestion, SPEED},
 };
 use std::ops::Range;
 
@@ -34,33 +34,33 @@ pub(super) struct Trends<'a> {
 }
 
 impl Trends<'_> {
-    /// Returns a doubt for each trend. `disk_usage` has the bytes in each log directory.
-    pub fn doubts(&self, disk_usage: &[Series]) -> Vec<Doubt> {
+    /// Returns an open question for each trend. `disk_usage` has the bytes in each log directory.
+    pub fn questions(&self, disk_usage: &[Series]) -> Vec<OpenQuestion> {
         let scenario = self.scenario;
-        let mut doubts = Vec::new();
+        let mut questions = Vec::new();
         let has_steady_load = scenario.workloads.iter().any(|workload| steady_traffic(workload).is_some());
         if !has_steady_load || scenario.cluster.defaults == Defaults::Short || scenario.service().is_some() {
-            return doubts;
+            return questions;
         }
 
         if let Some(reason) = self.why_lag_grows() {
             let cause = format!("the lag grows for as long as the run lasts, because {reason}");
             let remedy = "let the consumers keep up, or write 'records' in the producer if its load is a burst";
-            doubts.push(Doubt::new("growing-lag", cause, remedy).about(&[Lag, EndToEndLatency]));
+            questions.push(OpenQuestion::new("growing-lag", cause, remedy).about(&[Lag, EndToEndLatency]));
         }
         if let Some(growth) = steady_growth(&self.measured.delays.writes, self.calm_period(), LATENCY_RISE_MIN_NS) {
             let cause = format!("the write latency grows by {:.0} ms each second without any fault", growth / 1e6);
             let remedy = "lower the load, or write 'records' in the producer if its load is a burst";
-            doubts.push(Doubt::new("growing-latency", cause, remedy).about(&[WriteLatency, EndToEndLatency]));
+            questions.push(OpenQuestion::new("growing-latency", cause, remedy).about(&[WriteLatency, EndToEndLatency]));
         }
         // A scenario with a minimum for a delay asks for the backlog.
         if SPEED.iter().any(|name| scenario.expectation(*name).min > Some(0)) {
-            doubts.clear();
+            questions.clear();
         }
 
-        doubts.extend(self.filling_disk(disk_usage));
-        doubts.extend(self.unhashed_keys());
-        doubts
+        questions.extend(self.filling_disk(disk_usage));
+        questions.extend(self.unhashed_keys());
+        questions
     }
 
     /// Returns the words after "because" if a reader cannot keep up even in a healthy cluster.
@@ -120,7 +120,7 @@ impl Trends<'_> {
         from..fault_starts.fold(end, u64::min)
     }
 
-    fn filling_disk(&self, disk_usage: &[Series]) -> Option<Doubt> {
+    fn filling_disk(&self, disk_usage: &[Series]) -> Option<OpenQuestion> {
         let size = self.scenario.cluster.disk_size?;
         if self.causes.faults.values().any(|fault| fault.kind == FaultKind::DiskFull) {
             return None;
@@ -130,18 +130,19 @@ impl Trends<'_> {
 
         let cause = format!("a disk of {size} is still filling, and at that rate is full {seconds:.0} s after the end");
         let remedy = "lengthen 'duration' or lower the retention, until the run shows that deletions keep up";
-        Some(Doubt::new("filling-disk", cause, remedy).about(AVAILABILITY))
+        Some(OpenQuestion::new("filling-disk", cause, remedy).about(AVAILABILITY))
     }
 
-    /// Returns a doubt if a hot key of a transactional client could overload a reader.
-    fn unhashed_keys(&self) -> Option<Doubt> {
+    /// Returns an open question if a hot key of a transactional client could overload a reader.
+    fn unhashed_keys(&self) -> Option<OpenQuestion> {
         let writer =
             self.scenario.workloads.iter().find(|writer| writer.is_transactional() && writer.keys().is_some())?;
         let mut slow_groups = self.scenario.group_workloads().filter(|members| members.is_slow());
         slow_groups.find(|members| members.clients > 1 && writer.topics().any(|topic| topic == members.topic))?;
 
         let cause = "a transactional client of a run chooses partitions regardless of its keys, so none is hot";
-        Some(Doubt::new("hot-keys", cause, "test the keys with kind = \"produce\"").about(&[Lag, EndToEndLatency]))
+        let remedy = "test the keys with kind = \"produce\"";
+        Some(OpenQuestion::new("hot-keys", cause, remedy).about(&[Lag, EndToEndLatency]))
     }
 }
 

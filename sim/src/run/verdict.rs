@@ -13,8 +13,8 @@ use collections::SortedMap;
 use history::outcomes::{FinalLog, MeasuredRecord, Measurements, OutcomeMeter, OutcomeName};
 use scenario::{
     RunEvidence, Scenario,
-    doubt::RunFacts,
     fault::FaultKind,
+    open_question::RunFacts,
     schedule::{OmissionKind, OmittedStep},
 };
 
@@ -35,7 +35,7 @@ impl RunOutcome {
         let end_seconds = seconds(ledger.now);
         let violation = (checker.violation.as_ref())
             .map(|it| (it.invariant, format!("{}{}", it.message, guarantee_note(it.description)), seconds(it.at)))
-            .or_else(|| Some(("accounting", ledger.excuses().check_accounting(measured).err()?, end_seconds)));
+            .or_else(|| Some(("accounting", ledger.exemption_rules().check_accounting(measured).err()?, end_seconds)));
         let obstacle = obstacles::unverified_transaction(checker);
         let mut evidence = RunEvidence { violation, missed: &missed, end_seconds, ..*evidence };
         if obstacle.is_some() {
@@ -52,7 +52,7 @@ impl RunOutcome {
         let fates = measured.fates.clone();
         // An obstacle takes the place of a violation, so the run cannot say that there was none.
         let checked = (obstacle.is_none() && checker.enabled_count() > 0).then_some(scope);
-        let exemptions = ledger.excuses().counts();
+        let exemptions = ledger.exemption_rules().counts();
         Self { failure, outcomes, fates, missed, omitted_steps, checked, exemptions, ..Self::default() }
     }
 }
@@ -139,14 +139,14 @@ impl Runner {
             faults: shared.causes.faults.values().map(|fault| fault.kind).collect(),
             observed: situations::observed(scenario, &shared.causes, ledger),
             idle_steps: self.witnessed.iter().filter_map(|(step, reason)| Some((*step, (*reason)?))).collect(),
-            trends: explainer.trends(&measured).doubts(&self.disk_usage),
+            trends: explainer.trends(&measured).questions(&self.disk_usage),
             is_on_kafka: false,
             has_real_clients: false,
         };
-        let doubts = scenario.doubts_about(&facts);
+        let questions = scenario.questions_about(&facts);
         RunOutcome {
-            caveats: scenario.caveats(&facts, &doubts),
-            doubts,
+            caveats: scenario.caveats(&facts, &questions),
+            questions,
             findings,
             faults: ledger.faults.counts.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
             leader_changes,

@@ -1,8 +1,8 @@
 //! Tests that need whole simulated runs, and therefore link the optimised crate.
 
-mod doubts;
 mod explanations;
 mod fault_effects;
 mod guarantees;
 mod logs;
+mod open_questions;
 mod racks;

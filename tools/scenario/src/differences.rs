@@ -1,12 +1,13 @@
 //! Pure. The behaviours in which gregor differs from Apache Kafka, and what `defaults = "kafka"` does about each. The
-//! table is the source of that mode's properties, of doubts and notes beside a result, and of `docs/differences.md`.
+//! table is the source of that mode's properties, of open questions and notes beside a result, and of
+//! `docs/differences.md`.
 
 mod table;
 
 use crate::{
     Defaults, KafkaVersion, Scenario,
-    doubt::{AVAILABILITY, Caveat, Doubt, RunDoubts, RunFacts, Situation, server_keys},
     fault::FaultKind,
+    open_question::{AVAILABILITY, Caveat, OpenQuestion, RunFacts, RunQuestions, Situation, server_keys},
 };
 use Treatment::{Harsher, Keeps, Kinder, Sets, Varies};
 use history::outcomes::OutcomeName;
@@ -29,7 +30,7 @@ enum Treatment {
     Sets(&'static [(&'static str, &'static str)]),
     /// Nothing: with the default of this server property, a run is as on Kafka.
     Keeps(&'static str),
-    /// gregor's behaviour remains, and is the better one. A run that meets all conditions has a doubt.
+    /// gregor's behaviour remains, and is the better one. A run that meets all conditions has an open question.
     Kinder {
         id: &'static str,
         when: &'static [Condition],
@@ -116,9 +117,9 @@ pub(crate) fn kafka_properties() -> impl Iterator<Item = (&'static str, &'static
     ALL.iter().flat_map(of_row).copied()
 }
 
-/// Returns whether a doubt is that of a row of the table.
-pub(crate) fn has_raised(doubt: &Doubt) -> bool {
-    ALL.iter().any(|row| matches!(row.treatment, Kinder { id, .. } if id == doubt.id))
+/// Returns whether an open question is that of a row of the table.
+pub(crate) fn has_raised(question: &OpenQuestion) -> bool {
+    ALL.iter().any(|row| matches!(row.treatment, Kinder { id, .. } if id == question.id))
 }
 
 impl Scenario {
@@ -127,19 +128,19 @@ impl Scenario {
         imitates_kafka && conditions.iter().all(|condition| condition.holds(self, run))
     }
 
-    /// Adds a doubt for each behaviour in which gregor has been kinder to this run than Kafka would be.
-    pub(crate) fn add_differences(&self, run: &RunFacts, doubts: &mut RunDoubts) {
+    /// Adds an open question for each behaviour in which gregor has been kinder to this run than Kafka would be.
+    pub(crate) fn add_differences(&self, run: &RunFacts, questions: &mut RunQuestions) {
         for row in ALL {
             let Kinder { id, when, outcomes, bound_ms, remedy } = row.treatment else { continue };
             if !self.meets(when, run) {
                 continue;
             }
-            let doubt = Doubt::new(id, row.explain(), remedy).about(outcomes);
-            doubts.add(doubt, self.could_miss(outcomes, bound_ms, &run.outcomes), &self.accept);
+            let question = OpenQuestion::new(id, row.explain(), remedy).about(outcomes);
+            questions.add(question, self.could_miss(outcomes, bound_ms, &run.outcomes), &self.accept);
         }
     }
 
-    /// Returns a caveat for each difference that concerns a run, but is no doubt.
+    /// Returns a caveat for each difference that concerns a run, but raises no question.
     pub(crate) fn difference_notes(&self, run: &RunFacts) -> Vec<Caveat> {
         let concerns = |row: &&Difference| match row.treatment {
             Harsher(when) => self.meets(when, run),

@@ -2,7 +2,7 @@
 //!
 //! What the scenario file sets must have an effect in some variant, or it is an error. Kafka ignores unknown keys, and
 //! real properties files have those of hosts and plugins, so their keys without effect are only counted. Those
-//! that could matter on Kafka become [doubts](crate::doubt).
+//! that could matter on Kafka become [open questions](crate::open_question).
 //!
 //! The resulting scenarios need no other file and hold no address or credential, so a copy of one replays anywhere.
 
@@ -84,16 +84,16 @@ impl Scenario {
     /// [`CopiedProperties::path`] into one from the new scenario file. Where it returns `None`, the copy stays.
     #[must_use]
     pub fn naming_files(mut self, rebase: &mut dyn FnMut(&str) -> Option<String>) -> Self {
-        let mut doubts = std::mem::take(&mut self.doubts);
+        let mut open_questions = std::mem::take(&mut self.open_questions);
         for PropertySources { config, copied, properties, .. } in self.property_sources() {
             let Some(path) = copied.as_ref().and_then(|copied| rebase(&copied.path)) else { continue };
-            doubts.retain(|doubt| doubt.file.as_ref() != copied.as_ref().map(|copied| &copied.path));
+            open_questions.retain(|question| question.file.as_ref() != copied.as_ref().map(|copied| &copied.path));
             for name in copied.take().into_iter().flat_map(|copied| copied.keys) {
                 properties.remove(&name);
             }
             *config = Some(path);
         }
-        Self { doubts, ..self }
+        Self { open_questions, ..self }
     }
 }
 
@@ -306,15 +306,17 @@ impl Loader<'_> {
                 checked.map_err(|message| self.error(origin, message))?;
                 let never = whole.dropped(owner, name);
                 let dropped_value = properties.get(name).filter(|_| never.is_some());
-                let doubt = dropped_value.and_then(|value| whole.doubt_about_property(owner, name, value));
-                let doubt = doubt.or_else(|| whole.doubt_about_address(name, dropped_value?));
+                let question = dropped_value.and_then(|value| whole.question_about_property(owner, name, value));
+                let question = question.or_else(|| whole.question_about_address(name, dropped_value?));
                 if never.is_some() || (unused.is_some() && matches!(origin, Origin::Scenario(_))) {
                     properties.remove(name);
                 }
-                match (doubt, origin) {
-                    (Some(doubt), Origin::File { path, line, .. }) => scenario.add_doubt(doubt.at(path, *line)),
+                match (question, origin) {
+                    (Some(question), Origin::File { path, line, .. }) => {
+                        scenario.add_question(question.at(path, *line));
+                    }
                     // The key is no error if another variant, with another library, uses it.
-                    (Some(doubt), _) => scenario.add_doubt(doubt),
+                    (Some(question), _) => scenario.add_question(question),
                     (None, _) => {}
                 }
                 unused = never.or(unused);

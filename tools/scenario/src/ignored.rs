@@ -7,7 +7,7 @@ use crate::{
     Defaults, DeliverySemantics, ProduceWorkload, PropertyMap, Scenario, ServiceWorkload, TopicSpec, Workload,
     WorkloadKind,
     cluster::{OPEN_PROPERTY, RACK_PROPERTY},
-    doubt::{Doubt, server_keys},
+    open_question::{OpenQuestion, server_keys},
     properties::{KeyUse, PropertyOwner, flatten, is_security_key},
     schema,
 };
@@ -241,7 +241,7 @@ impl Scenario {
     }
 
     /// Removes the properties that a scenario file must not set, and adds those that could matter to
-    /// [`Self::doubts`]. Returns their names, by the reason.
+    /// [`Self::open_questions`]. Returns their names, by the reason.
     pub fn remove_ignored_properties(&mut self) -> SortedMap<String, SortedSet<String>> {
         self.cluster.detect_zookeeper();
         let whole = self.clone();
@@ -249,20 +249,20 @@ impl Scenario {
         for path in whole.settings().into_keys() {
             let (Some((owner, properties)), Some(name)) = (self.properties_at(&path), path.last()) else { continue };
             let value = &properties[name];
-            let (reason, doubt) = if let Some(dropped) = whole.dropped(owner, name) {
-                (dropped.reason, whole.doubt_about_property(owner, name, value))
+            let (reason, question) = if let Some(dropped) = whole.dropped(owner, name) {
+                (dropped.reason, whole.question_about_property(owner, name, value))
             } else if let Some(unused) = whole.unused_here(&path) {
                 (unused.reason, None)
             } else if owner.check(name, value).is_err() {
-                ("a run rejects the value".into(), Some(Doubt::unmodelled(name, value)))
+                ("a run rejects the value".into(), Some(OpenQuestion::unmodelled(name, value)))
             } else {
                 continue;
             };
 
             properties.remove(name);
             removed.entry(reason).or_default().insert(name.clone());
-            if let Some(doubt) = doubt {
-                self.add_doubt(doubt);
+            if let Some(question) = question {
+                self.add_question(question);
             }
         }
         removed

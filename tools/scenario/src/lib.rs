@@ -18,7 +18,6 @@ pub mod condition;
 mod conflicts;
 mod database;
 pub mod differences;
-pub mod doubt;
 mod error;
 mod expect;
 pub mod external;
@@ -31,6 +30,7 @@ pub mod impact;
 mod library;
 mod matrix;
 mod messages;
+pub mod open_question;
 mod operation;
 mod properties;
 pub mod properties_file;
@@ -139,13 +139,13 @@ pub struct Scenario {
     pub generated: Option<Generated>,
     /// The open questions that you accept, each as `{ id = "..", value = "..", reason = ".." }`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub accept: Vec<doubt::Waiver>,
+    pub accept: Vec<open_question::Waiver>,
     /// The simulator writes this when it saves a scenario. It has the open questions about the inputs that the saved
     /// scenario no longer contains, so that its runs have the same verdict.
-    #[serde(default, rename = "open_questions", skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<serde_json::Value>")]
     #[schemars(extend("x-internal" = true))]
-    pub doubts: Vec<doubt::Doubt>,
+    pub open_questions: Vec<open_question::OpenQuestion>,
     /// The nodes and their configuration.
     #[serde(default)]
     #[schemars(extend("default" = {}))]

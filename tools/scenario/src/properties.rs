@@ -158,7 +158,7 @@ impl PropertyOwner {
             Some(key) if key.treatment == KeyTreatment::Honoured && !key.is_sensitive() => KeyUse::Used,
             Some(_) => KeyUse::NotModelled,
             // A key of an older Kafka can resemble its successor, but is no misspelling of it.
-            None if crate::doubt::server_keys::is_classified(name) => KeyUse::Unknown(None),
+            None if crate::open_question::server_keys::is_classified(name) => KeyUse::Unknown(None),
             None => KeyUse::Unknown(keys::did_you_mean(scope, name)),
         };
         match self {

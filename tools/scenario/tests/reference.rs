@@ -12,7 +12,7 @@ use std::{
 const START: &str = "<!-- `make bless` generates the text from here to the next comment. -->\n";
 const END: &str = "<!-- The generated text ends here. -->\n";
 
-/// Names of types that users should not have to learn. They read "open question" and "accepted question" instead.
+/// Words that users should not have to learn. They read "open question" and "accepted question" instead.
 const INTERNAL_TERMS: [&str; 2] = ["doubt", "waiver"];
 
 const INCIDENTS: &str = "\

@@ -71,7 +71,8 @@ struct ForbiddenAnomalies(&'static [AnomalyKind]);
 impl ForbiddenAnomalies {
     fn verdict(&self, ledger: &Ledger) -> Result<(), String> {
         let history = &ledger.client_transactions;
-        let Some(anomaly) = ledger.excuses().unexcused_anomalies().find(|anomaly| self.0.contains(&anomaly.kind))
+        let Some(anomaly) =
+            ledger.exemption_rules().unexcused_anomalies().find(|anomaly| self.0.contains(&anomaly.kind))
         else {
             return Ok(());
         };

@@ -60,11 +60,13 @@ pub(super) fn is_excused(invariant: &Invariant, ledger: &Ledger, observed: Optio
             let groups = observed.map_or_else(Vec::new, |observed| groups_of(ledger, observed.event));
             groups
                 .into_iter()
-                .any(|group| ledger.excuses().has_group_lost_state(group))
+                .any(|group| ledger.exemption_rules().has_group_lost_state(group))
                 .then_some(Exemption::LostGroupState)
         }
         ExemptionScope::SharePartition => match observed.map(|observed| observed.event) {
-            Some(AnyEvent::Share(ShareEvent::Leader(key, ..))) if ledger.excuses().has_share_lost_state(key) => {
+            Some(AnyEvent::Share(ShareEvent::Leader(key, ..)))
+                if ledger.exemption_rules().has_share_lost_state(key) =>
+            {
                 Some(Exemption::LostGroupState)
             }
             _ => None,
@@ -102,14 +104,15 @@ fn has_lost_transaction(ledger: &Ledger, observed: Option<&ObservedEvent<'_>>) -
         let history = &ledger.client_transactions;
         return history
             .transaction_of(*tag)
-            .is_some_and(|name| ledger.excuses().has_producer_lost_state(history.producer_of(name)));
+            .is_some_and(|name| ledger.exemption_rules().has_producer_lost_state(history.producer_of(name)));
     }
-    ledger.committed.new_batches.iter().any(|(_, batch)| ledger.excuses().has_producer_lost_state(batch.producer_id))
+    let batches = &ledger.committed.new_batches;
+    batches.iter().any(|(_, batch)| ledger.exemption_rules().has_producer_lost_state(batch.producer_id))
         || ledger
             .transactions
             .newly_committed
             .iter()
-            .any(|transition| ledger.excuses().has_id_lost_state(&transition.id))
+            .any(|transition| ledger.exemption_rules().has_id_lost_state(&transition.id))
 }
 
 #[cfg(test)]
@@ -140,11 +143,11 @@ mod tests {
         };
         assert!(is_excused("prefixes_agree", 1));
         assert!(!is_excused("prefixes_agree", 2) && !is_excused("one_leader_per_epoch", 1));
-        assert_eq!(ledger.excuses().counts(), [("superseded_replica".to_owned(), 1)].into());
+        assert_eq!(ledger.exemption_rules().counts(), [("superseded_replica".to_owned(), 1)].into());
     }
 
     #[test]
     fn loss_affects_only_producers_of_lost_batches() {
-        assert_eq!([7, 8].map(|id| ledger().excuses().has_producer_lost_state(ProducerId(id))), [false, true]);
+        assert_eq!([7, 8].map(|id| ledger().exemption_rules().has_producer_lost_state(ProducerId(id))), [false, true]);
     }
 }

@@ -119,13 +119,13 @@ mod tests {
             let outcomes = Outcomes { lost: Some(0), torn: Some(torn), ..Outcomes::default() };
             Measurements { outcomes, ..Measurements::default() }
         };
-        assert_eq!(ledger.excuses().check_accounting(&outcomes(0)), Ok(()));
+        assert_eq!(ledger.exemption_rules().check_accounting(&outcomes(0)), Ok(()));
         ledger.exemptions.excuse_harm(&[OutcomeName::Lost, OutcomeName::Torn]);
         assert_violation(
-            ledger.excuses().check_accounting(&outcomes(0)),
+            ledger.exemption_rules().check_accounting(&outcomes(0)),
             "none of these outcomes shows it: lost, torn",
         );
-        assert_eq!(ledger.excuses().check_accounting(&outcomes(1)), Ok(()));
+        assert_eq!(ledger.exemption_rules().check_accounting(&outcomes(1)), Ok(()));
     }
 
     #[test]

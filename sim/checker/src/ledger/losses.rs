@@ -237,7 +237,7 @@ mod tests {
         let lost = early.high_watermark(1, 0, 1, &[1], &[1]).append(2, 0, 9, 8, AppendOrigin::Leader);
         let ledger = lost.elect_uncleanly(2, 10, 1).invoked(2).ledger;
         assert_eq!(
-            [1, 2].map(|operation| ledger.excuses().covers_record_at(tag(operation), orders(), Offset(0))),
+            [1, 2].map(|operation| ledger.exemption_rules().covers_record_at(tag(operation), orders(), Offset(0))),
             [true, false]
         );
     }

@@ -11,7 +11,7 @@ mod availability;
 mod budget;
 mod configs;
 mod contents;
-mod excuses;
+mod exemption_rules;
 mod healthy_core;
 mod lost_successors;
 mod read_progress;
@@ -23,7 +23,7 @@ pub use availability::Availability;
 pub use budget::FaultBudget;
 pub use configs::ConfigView;
 pub use contents::LogContents;
-pub use excuses::{AnswerSource, Excuses};
+pub use exemption_rules::{AnswerSource, ExemptionRules};
 pub use healthy_core::{CoreStatus, LastingFaults};
 pub use replication::ReplicationView;
 pub use served_log::ServedLog;
@@ -50,8 +50,8 @@ impl Ledger {
     }
 
     /// Asks whether a loss of data explains a failed check.
-    pub fn excuses(&self) -> Excuses<'_> {
-        Excuses { ledger: self }
+    pub fn exemption_rules(&self) -> ExemptionRules<'_> {
+        ExemptionRules { ledger: self }
     }
 
     /// Asks whether the cluster can take one more fault.

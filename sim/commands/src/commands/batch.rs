@@ -25,7 +25,7 @@ use sim::{
 };
 use std::path::PathBuf;
 
-/// The exit code when nothing failed, but a doubt remains or fewer runs finished than were requested.
+/// The exit code when nothing failed, but an open question remains or fewer runs finished than were requested.
 pub const EXIT_INCONCLUSIVE: u8 = 7;
 /// The maximum number of failed runs that get a directory. Further ones rarely add information.
 const FOLDERS_MAX: usize = 20;

@@ -129,19 +129,19 @@ impl FinishedRun<'_> {
         self.done.other_hash.as_ref().map_or_else(|| results::verdict(&self.done.outcome), leak)
     }
 
-    /// Returns the verdict, the cause of each missed expectation, or else the open doubts.
+    /// Returns the verdict, the cause of each missed expectation, or else the open questions.
     pub fn explanation(&self) -> Vec<String> {
         let outcome = &self.done.outcome;
         let missed = outcome.findings.iter().filter(|one| outcome.missed.iter().any(|miss| miss.name == one.outcome));
         // A service has its own explanation.
         let missed = missed.filter(|_| !self.has_service());
-        let doubts = results::doubt_paragraphs(outcome.failure.as_ref(), &outcome.doubts);
-        [self.verdict()].into_iter().chain(missed.map(results::paragraph)).chain(doubts).collect()
+        let questions = results::question_paragraphs(outcome.failure.as_ref(), &outcome.questions);
+        [self.verdict()].into_iter().chain(missed.map(results::paragraph)).chain(questions).collect()
     }
 
-    /// Returns the line of a scenario file that waives the open doubts.
+    /// Returns the line of a scenario file that waives the open questions.
     pub fn waivers(&self) -> String {
-        self.done.outcome.doubts.waivers()
+        self.done.outcome.questions.waivers()
     }
 
     /// Returns the changes that have helped.
@@ -186,7 +186,7 @@ impl FinishedRun<'_> {
             "missed": outcome.missed,
             "findings": outcome.findings,
             "advice": advice::to_json(&self.trials),
-            "questions": outcome.doubts,
+            "questions": outcome.questions,
             "caveats": outcome.caveat_sentences(),
             "omitted_steps": outcome.omission_sentences(),
             "withheld_faults": outcome.withheld_faults,
@@ -289,13 +289,13 @@ impl<'a> BatchReport<'a> {
         all
     }
 
-    /// Returns the inconclusive runs, in groups of one variant and the same doubts or cause.
+    /// Returns the inconclusive runs, in groups of one variant and the same open questions or cause.
     fn inconclusive(&self) -> Vec<Vec<&FinishedRun<'a>>> {
         let mut all = Vec::new();
         for runs in self.variants() {
             let mut groups = SortedMap::<_, Vec<_>>::new();
             for run in runs.iter().filter(|run| run.status() == results::INCONCLUSIVE) {
-                groups.entry((&run.done.outcome.doubts.open, run.done.outcome.cause_key())).or_default().push(run);
+                groups.entry((&run.done.outcome.questions.open, run.done.outcome.cause_key())).or_default().push(run);
             }
             all.extend(groups.into_values());
         }
@@ -632,7 +632,7 @@ fn listed(mut items: Vec<String>) -> String {
 pub(super) mod tests {
     use super::*;
     use history::outcomes::Outcomes;
-    use sim::scenario::doubt::Doubt;
+    use sim::scenario::open_question::OpenQuestion;
     use sim::{
         built_in::{BuiltIn, Checkout, Platform},
         run::{FailureKind, RunFailure, RunOutcome},
@@ -680,14 +680,14 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn open_doubt_is_a_pass_in_no_output_and_a_failure_takes_precedence() {
-        let doubted = |seed, kind| {
+    fn open_question_is_a_pass_in_no_output_and_a_failure_takes_precedence() {
+        let inconclusive = |seed, kind| {
             let mut done = result(seed, kind);
-            done.outcome.doubts.open.push(Doubt::new("id", "cause", "remedy"));
+            done.outcome.questions.open.push(OpenQuestion::new("id", "cause", "remedy"));
             done
         };
         let selected = selected();
-        let report = BatchReport::new(BatchCommand::Run, &selected, vec![doubted(1, None), result(2, None)]);
+        let report = BatchReport::new(BatchCommand::Run, &selected, vec![inconclusive(1, None), result(2, None)]);
         for text in [report.text(), report.markdown()] {
             assert!(text.contains("0 failed, 1 inconclusive"), "{text}");
             assert!(text.contains("Open question: cause: remedy."), "{text}");
@@ -700,7 +700,7 @@ pub(super) mod tests {
         let report = BatchReport::new(
             BatchCommand::Run,
             &selected,
-            vec![doubted(1, None), doubted(2, Some(FailureKind::Expectation))],
+            vec![inconclusive(1, None), inconclusive(2, Some(FailureKind::Expectation))],
         );
         assert_eq!(report.runs[1].status(), results::FAIL);
         assert!(!report.runs[1].explanation().concat().contains("Open question"));

@@ -17,7 +17,7 @@ use page_files::PageArgs;
 use runtime::task::block_on_real;
 use sim::{
     batch::folder,
-    scenario::{Defaults, KafkaVersion, Library, TimeSpan, doubt::Waiver},
+    scenario::{Defaults, KafkaVersion, Library, TimeSpan, open_question::Waiver},
     search::driver::JobProgress,
 };
 use std::{path::PathBuf, process::ExitCode};
@@ -311,8 +311,8 @@ impl CheckArgs {
     }
 }
 
-fn waiver(doubt: &str, reason: &str) -> Waiver {
-    let (id, value) = doubt.split_once('=').unwrap_or((doubt, ""));
+fn waiver(question: &str, reason: &str) -> Waiver {
+    let (id, value) = question.split_once('=').unwrap_or((question, ""));
     Waiver { id: id.into(), value: value.into(), reason: reason.into() }
 }
 

@@ -46,10 +46,10 @@ fn test_case(run: &FinishedRun<'_>) -> TestCase {
 
 fn inconclusive(run: &FinishedRun<'_>) -> Option<TestCaseStatus> {
     // CI systems show a skipped test as green.
-    if let Some(doubt) = run.done.outcome.doubts.open.first() {
+    if let Some(question) = run.done.outcome.questions.open.first() {
         let description = format!("{}\n{HOW_TO_WAIVE}\n{}", run.explanation().join("\n"), run.waivers());
         let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
-        status.set_type("inconclusive").set_message(doubt.to_string()).set_description(description);
+        status.set_type("inconclusive").set_message(question.to_string()).set_description(description);
         return Some(status);
     }
     if run.done.outcome.pending().is_some() || run.untested.is_some() {

@@ -13,7 +13,7 @@ use sim::{
         text::{WIDTH, lines_within},
     },
     run::{FailureKind, RunFailure, RunOutcome},
-    scenario::doubt::RunDoubts,
+    scenario::open_question::RunQuestions,
     search::token::is_generated,
 };
 
@@ -27,12 +27,12 @@ pub fn run_status(outcome: &RunOutcome) -> &'static str {
     if outcome.is_inconclusive() { INCONCLUSIVE } else { status(outcome.failure.as_ref()) }
 }
 
-/// Returns a paragraph for each open doubt. A failed run gets none: that Kafka might do worse changes nothing about it.
-pub fn doubt_paragraphs(failure: Option<&RunFailure>, doubts: &RunDoubts) -> Vec<String> {
+/// Returns a paragraph for each open question. A failed run gets none: that Kafka might do worse does not change it.
+pub fn question_paragraphs(failure: Option<&RunFailure>, questions: &RunQuestions) -> Vec<String> {
     if failure.is_some() {
         return Vec::new();
     }
-    doubts.open.iter().map(|doubt| format!("Open question: {doubt}.")).collect()
+    questions.open.iter().map(|question| format!("Open question: {question}.")).collect()
 }
 
 /// Returns what a run with this failure does, as a predicate: `misses the expectation for 'lost'`.
@@ -64,14 +64,15 @@ pub fn heading(run: &RunSummary) -> String {
 
 /// Formats the outcomes, the verdict and all findings of one run.
 pub fn single_run(run: &RunSummary) -> String {
-    let is_open = !run.doubts.open.is_empty() || run.service.as_ref().is_some_and(|summary| summary.pending.is_some());
+    let is_open =
+        !run.questions.open.is_empty() || run.service.as_ref().is_some_and(|summary| summary.pending.is_some());
     let status = if run.failure.is_none() && is_open { INCONCLUSIVE } else { status(run.failure.as_ref()) };
     let row = (seed_text(&run.source, run.seed), run.outcomes, status);
     let findings: String = match &run.service {
         Some(summary) => service_explanation(Some(summary), "  "),
         None => run.findings.iter().map(|finding| wrap(&paragraph(finding), "  ")).collect(),
     };
-    let caveats: String = doubt_paragraphs(run.failure.as_ref(), &run.doubts)
+    let caveats: String = question_paragraphs(run.failure.as_ref(), &run.questions)
         .iter()
         .chain(&run.caveats)
         .map(|caveat| wrap(caveat, ""))

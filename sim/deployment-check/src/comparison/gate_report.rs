@@ -6,7 +6,7 @@ use super::{
     differences::{self, CheckedSide, Difference},
     findings::RunFindings,
     regressions,
-    uncertainty::{self, ChangeDoubts},
+    uncertainty::{self, ChangeQuestions},
 };
 use crate::{
     plan::{Weakness, some_names},
@@ -21,7 +21,7 @@ use crate::{
     verdict::{CheckStatus, CheckVerdict, Headline},
 };
 use protocol::wording::{counted, counted_as};
-use scenario::doubt::Doubt;
+use scenario::open_question::OpenQuestion;
 use serde_json::{Value, json};
 use sim::{report::text, search::driver};
 
@@ -34,10 +34,10 @@ pub(super) struct GateReport<'a> {
     pub verdict: CheckVerdict,
     /// All weaknesses of the new side, as a check without a baseline finds them.
     weaknesses: Vec<Weakness>,
-    /// The doubts of the new side that do not concern the change.
-    old_doubts: Vec<Doubt>,
-    /// The doubts about inputs that the change removes.
-    removed_doubts: Vec<Doubt>,
+    /// The open questions of the new side that do not concern the change.
+    old_questions: Vec<OpenQuestion>,
+    /// The open questions about inputs that the change removes.
+    removed_questions: Vec<OpenQuestion>,
     findings: &'a RunFindings,
     change: &'a ProposedChange<'a>,
     old: &'a CheckedSide<'a>,
@@ -55,20 +55,20 @@ impl<'a> GateReport<'a> {
         let mut verdict = CheckVerdict::of(new.plan, &new.rows, &[]);
         let weaknesses = std::mem::replace(&mut verdict.weaknesses, change.static_regressions());
 
-        let of_new = std::mem::take(&mut verdict.doubts);
-        let ChangeDoubts { open, old: old_doubts, removed: removed_doubts } =
-            ChangeDoubts::sort(&of_new, old, new, findings, &change.edited);
-        for doubt in open.into_iter().chain(change.raised.iter().cloned()) {
-            let waiver =
-                new.plan.subjects.iter().flat_map(|subject| &subject.base.accept).find(|waiver| waiver.covers(&doubt));
+        let of_new = std::mem::take(&mut verdict.open_questions);
+        let ChangeQuestions { open, old: old_questions, removed: removed_questions } =
+            ChangeQuestions::sort(&of_new, old, new, findings, &change.edited);
+        for question in open.into_iter().chain(change.raised.iter().cloned()) {
+            let mut waivers = new.plan.subjects.iter().flat_map(|subject| &subject.base.accept);
+            let waiver = waivers.find(|waiver| waiver.covers(&question));
             if let Some(waiver) = waiver {
                 verdict.accepted.insert(waiver.clone());
             } else {
-                verdict.doubts.push(doubt);
+                verdict.open_questions.push(question);
             }
         }
 
-        let mut report = Self { verdict, weaknesses, old_doubts, removed_doubts, findings, change, old, new };
+        let mut report = Self { verdict, weaknesses, old_questions, removed_questions, findings, change, old, new };
         let (status, reason) = report.conclude();
         report.verdict.status = status;
         report.verdict.headline = Headline::new(status, reason);
@@ -86,7 +86,7 @@ impl<'a> GateReport<'a> {
         let no_result = format!("no result for {}", counted(unfinished.len(), "run"));
         let regressions = self.verdict.weaknesses.len() + self.findings.worse.len();
         let missing = uncertainty::missing_results(self.old, self.new);
-        let doubts = self.verdict.doubts.len();
+        let questions = self.verdict.open_questions.len();
 
         if unfinished.iter().any(|run| driver::process_failure(run).is_some()) {
             (CheckStatus::Error, no_result)
@@ -97,10 +97,10 @@ impl<'a> GateReport<'a> {
             (CheckStatus::Fail, format!("this change makes {} worse{gain}", counted(regressions, "result")))
         } else if missing > 0 {
             (CheckStatus::Inconclusive, format!("no result for {}", counted(missing, "run")))
-        } else if doubts > 0 {
+        } else if questions > 0 {
             (
                 CheckStatus::Inconclusive,
-                format!("no run got worse, but {}", counted_as(doubts, "question is open", "questions are open")),
+                format!("no run got worse, but {}", counted_as(questions, "question is open", "questions are open")),
             )
         } else {
             (CheckStatus::Ok, self.passing_reason())
@@ -116,8 +116,8 @@ impl<'a> GateReport<'a> {
         if !self.weaknesses.is_empty() {
             reason += &format!("; {}", counted_as(self.weaknesses.len(), "weakness remains", "weaknesses remain"));
         }
-        if !self.old_doubts.is_empty() {
-            let questions = counted_as(self.old_doubts.len(), "question stays", "questions stay");
+        if !self.old_questions.is_empty() {
+            let questions = counted_as(self.old_questions.len(), "question stays", "questions stay");
             reason += &format!("; {questions} open");
         }
         reason
@@ -133,7 +133,7 @@ impl<'a> GateReport<'a> {
             prices.push(Block::Paragraph(PRICE_LEGEND.into()));
         }
         let unconfirmed = vec![self.table(&self.findings.unconfirmed, false)];
-        let old_doubts = self.old_doubts.iter().map(|doubt| format!("{doubt}."));
+        let old_questions = self.old_questions.iter().map(|question| format!("{question}."));
         let [changes, assumed, regressed] = static_sections(self.change, &self.verdict.weaknesses);
 
         vec![
@@ -148,8 +148,8 @@ impl<'a> GateReport<'a> {
             Section::new("The price of that", prices),
             Section::new("What you must judge yourself", vec![Block::sentences(self.cautions())]),
             sections::unfinished(self.all_rows().collect()),
-            sections::doubts(&self.verdict),
-            Section::new("Open questions that do not concern the change", vec![Block::sentences(old_doubts)]),
+            sections::questions(&self.verdict),
+            Section::new("Open questions that do not concern the change", vec![Block::sentences(old_questions)]),
             Section::new("Weaknesses after the change", vec![sections::weakness_list(&self.weaknesses)]).folded(),
             Section::new("Worse with too few seeds to rule out chance", unconfirmed).folded(),
             sections::costs(results).folded(),
@@ -170,7 +170,7 @@ impl<'a> GateReport<'a> {
         if !self.change.settings.is_empty() {
             cautions.extend(regressions::cautions(self.old.plan, self.new.plan, &self.change.settings));
         }
-        for Doubt { cause, .. } in &self.removed_doubts {
+        for OpenQuestion { cause, .. } in &self.removed_questions {
             cautions.push(format!("The runs cannot show what it does to remove this from the baseline: {cause}."));
         }
         cautions
@@ -233,7 +233,7 @@ impl<'a> GateReport<'a> {
             "cured": self.findings.cured,
             "prices": Vec::from_iter(self.findings.prices.iter().map(entry)),
             "unconfirmed": Vec::from_iter(self.findings.unconfirmed.iter().map(entry)),
-            "old_questions": self.old_doubts,
+            "old_questions": self.old_questions,
             "all_weaknesses": self.weaknesses,
         })
     }

@@ -8,7 +8,7 @@ use crate::{
     verdict::CheckStatus::{self, Fail, Inconclusive},
 };
 use history::outcomes::Outcomes;
-use scenario::doubt::RunDoubts;
+use scenario::open_question::RunQuestions;
 use sim::run::RunOutcome;
 
 const SOUND: &str = "default.replication.factor=3\nmin.insync.replicas=2\n";
@@ -30,8 +30,8 @@ fn simulate(failure: StandardFailure) -> CheckedFailure {
     }
 
     let missed = scenario.missed_expectations(&outcomes);
-    let doubts = RunDoubts { open: scenario.doubts.clone(), ..RunDoubts::default() };
-    let run = RunOutcome { outcomes, missed, doubts, ..RunOutcome::default() };
+    let questions = RunQuestions { open: scenario.open_questions.clone(), ..RunQuestions::default() };
+    let run = RunOutcome { outcomes, missed, questions, ..RunOutcome::default() };
     CheckedFailure { failure, runs: vec![(1, run)] }
 }
 
@@ -117,8 +117,8 @@ fn old_weakness_fails_only_if_it_spreads() {
 }
 
 #[test]
-fn doubt_blocks_only_the_change_that_adds_it() {
-    // Without a library, both sides have a doubt about every outcome.
+fn question_blocks_only_the_change_that_adds_it() {
+    // Without a library, both sides have an open question about every outcome.
     assert_eq!(judge(None, &["", "acks=all"], &["", "acks=all\nlinger.ms=20"]).0, CheckStatus::Ok);
     assert_eq!(judge(None, &["", "acks=1"], &["", "acks=all"]).0, CheckStatus::Ok);
 
@@ -128,7 +128,7 @@ fn doubt_blocks_only_the_change_that_adds_it() {
 }
 
 #[test]
-fn old_doubt_blocks_if_it_covers_outcome_that_looks_worse() {
+fn old_question_blocks_if_it_covers_outcome_that_looks_worse() {
     let [old_plan, new_plan] = ["acks=all", "acks=all\nlinger.ms=20"].map(|text| plan_of(None, &["", text]));
     let mut old = checked(&old_plan);
     let mut new = checked(&new_plan);
@@ -153,14 +153,14 @@ fn loss_that_chance_spares_is_no_cure() {
 }
 
 #[test]
-fn old_doubt_blocks_if_change_edits_its_input() {
+fn old_question_blocks_if_change_edits_its_input() {
     let plan = plan_of(None, &["", "acks=all"]);
     let side = checked(&plan);
     let unedited = ProposedChange::of_operation(&plan, &plan, Rehearsal::default());
-    let change = ProposedChange { edited: vec![Doubt::unnamed_library("")], ..unedited };
+    let change = ProposedChange { edited: vec![OpenQuestion::unnamed_library("")], ..unedited };
     let verdict = GateReport::new(&change, &side, &side, &RunFindings::default()).verdict;
     assert_eq!(verdict.status, Inconclusive);
-    assert!(verdict.doubts.iter().any(|doubt| doubt.cause.contains("this change edits")));
+    assert!(verdict.open_questions.iter().any(|question| question.cause.contains("this change edits")));
 }
 
 #[test]
@@ -205,10 +205,10 @@ fn passing_change_says_what_it_does_not_promise() {
 }
 
 #[test]
-fn doubt_that_only_change_raises_blocks_it() {
+fn question_that_only_change_raises_blocks_it() {
     let plan = plan_of(JAVA, &[""]);
     let side = checked(&plan);
     let unedited = ProposedChange::of_operation(&plan, &plan, Rehearsal::default());
-    let change = ProposedChange { raised: vec![Doubt::unnamed_library("")], ..unedited };
+    let change = ProposedChange { raised: vec![OpenQuestion::unnamed_library("")], ..unedited };
     assert_eq!(GateReport::new(&change, &side, &side, &RunFindings::default()).verdict.status, Inconclusive);
 }

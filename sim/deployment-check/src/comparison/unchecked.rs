@@ -8,7 +8,7 @@ use crate::{
     readers::shortened,
 };
 use collections::{SortedMap, SortedSet};
-use scenario::doubt::Doubt;
+use scenario::open_question::OpenQuestion;
 
 /// Returns a clause for the verdict, if the change adds, edits or removes such an input.
 pub(super) fn changes(old: &Deployment, new: &Deployment) -> Option<String> {
@@ -24,13 +24,13 @@ pub(super) fn changes(old: &Deployment, new: &Deployment) -> Option<String> {
     (!names.is_empty()).then(|| format!("changed, but not checked: {}", shortened(&names)))
 }
 
-/// Returns the doubts that only the change raises, and neither of its sides.
-pub(super) fn doubts(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
+/// Returns the open questions that only the change raises, and neither of its sides.
+pub(super) fn questions(old: &Deployment, new: &Deployment) -> Vec<OpenQuestion> {
     [changed_variables(old, new), unlisted_files(old, new), groups_of_lone_profiles(old, new)].concat()
 }
 
-/// Returns a doubt for each variable of a client that is added, edited or removed. It quotes no value.
-fn changed_variables(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
+/// Returns an open question for each variable of a client that is added, edited or removed. It quotes no value.
+fn changed_variables(old: &Deployment, new: &Deployment) -> Vec<OpenQuestion> {
     let mut balances: SortedMap<(&str, &str), i32> = SortedMap::new();
     let mut files: SortedMap<&str, &String> = SortedMap::new();
     for (inputs, step) in [(only_in(old, new), -1), (only_in(new, old), 1)] {
@@ -42,19 +42,20 @@ fn changed_variables(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
         }
     }
 
-    let mut doubts = Vec::new();
+    let mut questions = Vec::new();
     for (name, file) in files {
         if balances.iter().any(|((other, _), balance)| *other == name && *balance != 0) {
             let cause = format!("this change adds, edits or removes the variable {name}, which gregor does not read");
             let remedy = "set it in the application's own files";
-            doubts.push(Doubt::new("client-variable", cause.as_str(), remedy).with_value(name).at(file, None));
+            let question = OpenQuestion::new("client-variable", cause.as_str(), remedy);
+            questions.push(question.with_value(name).at(file, None));
         }
     }
-    doubts
+    questions
 }
 
-/// Returns a doubt for each file of a topic or a node that is still read, although a kustomization has dropped it.
-fn unlisted_files(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
+/// Returns a question for each file of a topic or a node that is still read, although a kustomization has dropped it.
+fn unlisted_files(old: &Deployment, new: &Deployment) -> Vec<OpenQuestion> {
     let mut origins: Vec<(&Origin, &Origin)> = Vec::new();
     for topic in &new.topics {
         let earlier = old.topics.iter().find(|earlier| earlier.name == topic.name);
@@ -71,13 +72,13 @@ fn unlisted_files(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
         origins.retain(|(_, after)| listings(new, after) == 0);
     }
 
-    let mut doubts = Vec::new();
+    let mut questions = Vec::new();
     for file in SortedSet::from_iter(origins.into_iter().map(|(_, after)| &after.file)) {
         let cause = "a kustomization no longer lists this file, so what it declares may be deleted";
         let remedy = "delete the file too, or compare the outputs of `kustomize build`";
-        doubts.push(Doubt::new("unlisted-file", cause, remedy).with_value(file).at(file, None));
+        questions.push(OpenQuestion::new("unlisted-file", cause, remedy).with_value(file).at(file, None));
     }
-    doubts
+    questions
 }
 
 fn kustomizations(deployment: &Deployment) -> impl Iterator<Item = &UncheckedInput> {
@@ -109,9 +110,9 @@ fn resolved<'a>(directory: &'a str, entry: &'a str) -> Vec<&'a str> {
     names
 }
 
-/// Returns a doubt for each profile with a group of its own that only one side has. No file says whether it is active.
-fn groups_of_lone_profiles(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
-    let mut doubts = Vec::new();
+/// Returns a question for each profile with a group of its own that only one side has. No file says if it is active.
+fn groups_of_lone_profiles(old: &Deployment, new: &Deployment) -> Vec<OpenQuestion> {
+    let mut questions = Vec::new();
     for pair in ClientPair::between(old, new) {
         let has_default = pair.old.name.profiles().is_empty() || pair.new.name.profiles().is_empty();
         let Some((before, after)) = pair.old.group_id().zip(pair.new.group_id()) else { continue };
@@ -119,11 +120,11 @@ fn groups_of_lone_profiles(old: &Deployment, new: &Deployment) -> Vec<Doubt> {
             let name = pair.name();
             let cause = format!("if {name} is running, its group {before} becomes {after}, which has no offsets");
             let remedy = "copy the offsets first, or name the profiles that run with --active-profiles";
-            let doubt = Doubt::new("profile-group", cause.as_str(), remedy);
-            doubts.push(doubt.with_value(after).at(&pair.new.origin.file, pair.new.origin.line));
+            let question = OpenQuestion::new("profile-group", cause.as_str(), remedy);
+            questions.push(question.with_value(after).at(&pair.new.origin.file, pair.new.origin.line));
         }
     }
-    doubts
+    questions
 }
 
 /// Returns the inputs that `other` does not have. Their paths do not count, because a baseline is elsewhere.
@@ -193,9 +194,9 @@ mod tests {
         assert!(changes(&before.unwrap(), &deployment).unwrap().ends_with("kafka_acl in a/plan.json"));
     }
 
-    fn doubted(old: &[(&str, &str)], new: &[(&str, &str)]) -> String {
-        let doubts = doubts(&reading("old", old).deployment, &reading("new", new).deployment);
-        Vec::from_iter(doubts.into_iter().map(|doubt| doubt.id)).join(" ")
+    fn raised_ids(old: &[(&str, &str)], new: &[(&str, &str)]) -> String {
+        let questions = questions(&reading("old", old).deployment, &reading("new", new).deployment);
+        Vec::from_iter(questions.into_iter().map(|question| question.id)).join(" ")
     }
 
     #[test]
@@ -211,10 +212,10 @@ mod tests {
         ] {
             let new = old.replace(from, to);
             let cluster = ("kafka.yaml", STRIMZI);
-            assert_eq!(doubted(&[cluster, ("app.yaml", old)], &[cluster, ("app.yaml", &new)]), ids, "{to}");
+            assert_eq!(raised_ids(&[cluster, ("app.yaml", old)], &[cluster, ("app.yaml", &new)]), ids, "{to}");
 
             let [old, new] = [old, new.as_str()].map(|text| format!("{STRIMZI}---\n{text}"));
-            assert_eq!(doubted(&[("all.yaml", &old)], &[("all.yaml", &new)]), ids, "{to}");
+            assert_eq!(raised_ids(&[("all.yaml", &old)], &[("all.yaml", &new)]), ids, "{to}");
         }
     }
 
@@ -222,8 +223,8 @@ mod tests {
     fn file_that_kustomization_drops_is_open_question() {
         let with = |text: &'static str| [("base/k.yaml", STRIMZI), ("kustomization.yaml", text)];
         let old = with("resources: [base/k.yaml, app.yaml]");
-        assert_eq!(doubted(&old, &with("resources: [app.yaml]")), "unlisted-file");
-        assert_eq!(doubted(&old, &with("resources:\n- ./base")), "");
+        assert_eq!(raised_ids(&old, &with("resources: [app.yaml]")), "unlisted-file");
+        assert_eq!(raised_ids(&old, &with("resources:\n- ./base")), "");
     }
 
     #[test]
@@ -232,9 +233,9 @@ mod tests {
         let staging = ("overlays/staging/kustomization.yaml", "resources: [../../base]");
         let with = |text: &'static str| [base, staging, ("overlays/prod/kustomization.yaml", text)];
         let old = with("resources: [../../base/k.yaml, app.yaml]");
-        assert_eq!(doubted(&old, &with("resources: [app.yaml]")), "unlisted-file");
-        assert_eq!(doubted(&old, &with("resources: [../../base/]")), "");
-        assert_eq!(doubted(&old, &[base, old[2]]), "");
+        assert_eq!(raised_ids(&old, &with("resources: [app.yaml]")), "unlisted-file");
+        assert_eq!(raised_ids(&old, &with("resources: [../../base/]")), "");
+        assert_eq!(raised_ids(&old, &[base, old[2]]), "");
     }
 
     #[test]
@@ -242,8 +243,8 @@ mod tests {
         let base = ("application.properties", "spring.kafka.consumer.group-id=a");
         let with = |text: &'static str| [base, ("application-prod.properties", text)];
         let renaming = with("spring.kafka.consumer.group-id=b");
-        assert_eq!(doubted(&[base], &renaming), "profile-group");
-        assert_eq!(doubted(&renaming, &[base]), "profile-group");
-        assert_eq!(doubted(&[base], &with("spring.kafka.bootstrap-servers=k:1")), "");
+        assert_eq!(raised_ids(&[base], &renaming), "profile-group");
+        assert_eq!(raised_ids(&renaming, &[base]), "profile-group");
+        assert_eq!(raised_ids(&[base], &with("spring.kafka.bootstrap-servers=k:1")), "");
     }
 }

@@ -8,24 +8,24 @@ use crate::{
     model::{Deployment, Gap, HiddenSetting, Settings, Topic},
     plan::{Layout, may_use_librdkafka},
 };
-use scenario::doubt::{Doubt, Waiver};
+use scenario::open_question::{OpenQuestion, Waiver};
 
 /// Java's producer has this guarantee by default, and librdkafka only if the key is set.
 const IDEMPOTENCE: &str = "enable.idempotence";
 
-/// Returns the doubts about the new input that may hide a part of the change, even if the baseline has them too.
-pub(super) fn edited_doubts(old: &Layout, new: &Layout) -> Vec<Doubt> {
-    let mut doubts = Vec::from_iter(changed_gaps(&old.deployment, &new.deployment).into_iter().map(Gap::doubt));
-    doubts.extend(new.stand_ins.gaps_hiding_more_than(&old.stand_ins).iter().map(Gap::doubt));
+/// Returns the questions about the new input that may hide a part of the change, even if the baseline has them too.
+pub(super) fn edited_questions(old: &Layout, new: &Layout) -> Vec<OpenQuestion> {
+    let mut questions = Vec::from_iter(changed_gaps(&old.deployment, &new.deployment).into_iter().map(Gap::question));
+    questions.extend(new.stand_ins.gaps_hiding_more_than(&old.stand_ins).iter().map(Gap::question));
 
     for pair in ClientPair::between(&old.deployment, &new.deployment) {
         let was_set =
             pair.old.config.get(IDEMPOTENCE).is_some_and(|setting| setting.value.eq_ignore_ascii_case("true"));
         if was_set && !pair.new.config.contains_key(IDEMPOTENCE) && may_use_librdkafka(pair.new) {
-            doubts.push(Doubt::unnamed_library(&pair.new.origin.file));
+            questions.push(OpenQuestion::unnamed_library(&pair.new.origin.file));
         }
     }
-    doubts
+    questions
 }
 
 /// Returns the gaps that are new, that have another text, or that hide more settings than in the baseline.
@@ -44,7 +44,7 @@ fn changed_gaps<'a>(old: &Deployment, new: &'a Deployment) -> Vec<&'a Gap> {
 /// there are none. That gap keeps the change from passing. An `accepted` one hides nothing.
 pub(crate) fn with_earlier_values(old: &Deployment, new: &Deployment, accepted: &[Waiver]) -> Option<Deployment> {
     let mut gaps = changed_gaps(old, new);
-    gaps.retain(|gap| !accepted.iter().any(|waiver| waiver.covers(&gap.doubt())));
+    gaps.retain(|gap| !accepted.iter().any(|waiver| waiver.covers(&gap.question())));
 
     let pairs = ClientPair::between(old, new);
     let mut completed = new.clone();
@@ -137,8 +137,8 @@ mod tests {
     }
 
     fn edited(old: &Deployment, new: &Deployment) -> String {
-        let doubts = edited_doubts(&plan(old).layout, &plan(new).layout);
-        Vec::from_iter(doubts.into_iter().map(|doubt| doubt.id)).join(" ")
+        let questions = edited_questions(&plan(old).layout, &plan(new).layout);
+        Vec::from_iter(questions.into_iter().map(|question| question.id)).join(" ")
     }
 
     #[test]

@@ -28,16 +28,16 @@ pub(super) fn example() -> StarterScenario {
     render(&Scenario { cluster, topics, workloads, ..Scenario::default() }, Vec::new())
 }
 
-/// Returns a file with the cluster, the topics and the doubts of a scenario. Each topic gets a producer, and a group if
-/// the scenario has any.
+/// Returns a file with the cluster, the topics and the open questions of a scenario. Each topic gets a producer, and a
+/// group if the scenario has any.
 ///
 /// # Panics
 /// The scenario has no topic.
 pub(super) fn from_scenario(scenario: &Scenario, notes: Vec<String>) -> StarterScenario {
     let mut starter = render(scenario, notes);
-    if !scenario.doubts.is_empty() {
-        let document = SortedMap::from([("open_questions", &scenario.doubts)]);
-        let tables = toml::to_string(&document).expect("doubts serialize to TOML");
+    if !scenario.open_questions.is_empty() {
+        let document = SortedMap::from([("open_questions", &scenario.open_questions)]);
+        let tables = toml::to_string(&document).expect("open questions serialize to TOML");
         starter.text += &format!("\n# Settings of your cluster that can make a run inconclusive.\n{tables}");
     }
     starter

@@ -48,10 +48,10 @@ pub(crate) fn for_deployment(plan: &CheckPlan) -> Option<StarterScenario> {
             notes.push(format!("'{}' stands for {count} partitions with like settings, of {topics}.", topic.name));
         }
         scenario.topics.push(TopicSpec { partitions: assignment.len() as i32, assignment, ..topic });
-        scenario.doubts.extend(subject.template.doubts.clone());
+        scenario.open_questions.extend(subject.template.open_questions.clone());
     }
-    scenario.doubts.sort();
-    scenario.doubts.dedup();
+    scenario.open_questions.sort();
+    scenario.open_questions.dedup();
     scenario.remove_ignored_properties();
 
     notes.extend(plan.assumptions.iter().map(|assumption| assumption.sentence.clone()));

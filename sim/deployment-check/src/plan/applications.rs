@@ -7,7 +7,7 @@ use super::{
 use crate::model::{Client, ClientRole, Settings};
 use collections::SortedSet;
 use protocol::transaction::TRANSACTION_STATE_TOPIC;
-use scenario::{Library, PropertyMap, ScenarioError, Workload, WorkloadKind, doubt::Doubt};
+use scenario::{Library, PropertyMap, ScenarioError, Workload, WorkloadKind, open_question::OpenQuestion};
 
 /// The records per second. More of them would show the same outages.
 const RATE_PER_S: u32 = 10;
@@ -22,7 +22,7 @@ pub(super) struct SimulatedClient {
     pub workload: Workload,
     /// All that the input says about it.
     pub settings: Settings,
-    pub doubts: Vec<Doubt>,
+    pub questions: Vec<OpenQuestion>,
 }
 
 /// The applications whose producers and consumers behave alike.
@@ -69,8 +69,8 @@ pub(super) fn of(
         match applications.iter_mut().find(is_alike) {
             Some(alike) => {
                 alike.names.extend(names);
-                alike.producer.doubts.extend(producer.doubts);
-                alike.consumer.doubts.extend(consumer.doubts);
+                alike.producer.questions.extend(producer.questions);
+                alike.consumer.questions.extend(consumer.questions);
             }
             None => applications.push(Application { names, producer, consumer }),
         }
@@ -131,7 +131,7 @@ fn simulate(
 ) -> Result<SimulatedClient, ScenarioError> {
     let Some(client) = client else {
         let workload = new_workload(kind, Some(default), PropertyMap::new());
-        return Ok(SimulatedClient { workload, settings: Settings::new(), doubts: Vec::new() });
+        return Ok(SimulatedClient { workload, settings: Settings::new(), questions: Vec::new() });
     };
 
     let named = client.library.as_deref().map(str::parse::<Library>).transpose();
@@ -139,7 +139,7 @@ fn simulate(
     let mut sifted = sieve.client(&new_workload(kind, library, PropertyMap::new()), &client.config)?;
     if may_use_librdkafka(client) {
         let remedy = "add --library java, or name yours".into();
-        sifted.doubts.push(Doubt { remedy, ..Doubt::unnamed_library(&client.origin.file) });
+        sifted.questions.push(OpenQuestion { remedy, ..OpenQuestion::unnamed_library(&client.origin.file) });
     } else if kind.consumes()
         && let Err(invalid) = library.unwrap_or_default().check_consumer_file(&values(&client.config))
     {
@@ -149,5 +149,5 @@ fn simulate(
     // The name of a group changes nothing, and would keep equal applications apart.
     sifted.properties.remove("group.id");
     let workload = new_workload(kind, library, sifted.properties);
-    Ok(SimulatedClient { workload, settings: client.config.clone(), doubts: sifted.doubts })
+    Ok(SimulatedClient { workload, settings: client.config.clone(), questions: sifted.questions })
 }

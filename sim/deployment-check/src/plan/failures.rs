@@ -194,13 +194,13 @@ impl CheckPlan {
     }
 }
 
-/// Makes a run answer for another subject too, and so carry its doubts.
+/// Makes a run answer for another subject too, and so carry its open questions.
 fn share(run: &mut StandardFailure, subject: &Subject) {
     run.scope.include(&subject.scope);
     let Ok(scenario) = &mut run.scenario else { return };
-    for doubt in &subject.base.doubts {
-        if !scenario.doubts.contains(doubt) {
-            scenario.doubts.push(doubt.clone());
+    for question in &subject.base.open_questions {
+        if !scenario.open_questions.contains(question) {
+            scenario.open_questions.push(question.clone());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Pure. Sorts the settings of a deployment into those that a run uses, those that cannot matter, and doubts.
+//! Pure. Sorts the settings of a deployment into those that a run uses, those that cannot matter, and open questions.
 //!
 //! A scenario decides this, as for a properties file. The sieve shows it one table at a time, and gives what it says the
 //! file and the line.
@@ -8,26 +8,26 @@ use crate::model::{Platform, Settings};
 use collections::SortedSet;
 use scenario::{
     ClusterSpec, IgnoredProperties, InvalidProperty, PropertyMap, Scenario, ScenarioError, TopicSpec, Workload,
-    doubt::Doubt,
+    open_question::OpenQuestion,
 };
 
 /// What is left of a table of settings.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sifted {
     pub properties: PropertyMap,
-    pub doubts: Vec<Doubt>,
+    pub questions: Vec<OpenQuestion>,
 }
 
 pub(super) struct Sieve {
     /// The product, with the properties of all nodes that a run uses.
     pub cluster: ClusterSpec,
-    /// The doubts about the properties of any node.
-    pub server_doubts: Vec<Doubt>,
+    /// The open questions about the properties of any node.
+    pub server_questions: Vec<OpenQuestion>,
     pub ignored: IgnoredProperties,
     /// Sentences on the keys that look misspelled.
     pub notes: SortedSet<String>,
-    /// Whether an invalid value of a server or a topic is an error. On a platform it is a doubt, because an image's
-    /// scripts or an operator may convert the value.
+    /// Whether an invalid value of a server or a topic is an error. On a platform it is an open question, because an
+    /// image's scripts or an operator may convert the value.
     is_strict: bool,
 }
 
@@ -39,7 +39,7 @@ impl Sieve {
     pub fn new(layout: &Layout) -> Result<Self, ScenarioError> {
         let mut sieve = Self {
             cluster: layout.product.clone(),
-            server_doubts: Vec::new(),
+            server_questions: Vec::new(),
             ignored: IgnoredProperties::default(),
             notes: SortedSet::new(),
             is_strict: layout.deployment.platform == Platform::Unknown,
@@ -58,7 +58,7 @@ impl Sieve {
         let mut scenario = self.scenario(PropertyMap::new());
         scenario.cluster.properties = values(settings);
         self.sift(&mut scenario, settings)?;
-        self.server_doubts.append(&mut scenario.doubts);
+        self.server_questions.append(&mut scenario.open_questions);
         Ok(scenario.cluster.properties)
     }
 
@@ -70,7 +70,7 @@ impl Sieve {
             self.ignored.insert(&setting.origin.file, "a run has too few records to be throttled", key);
         }
         self.sift(&mut scenario, settings)?;
-        Ok(Sifted { properties: scenario.topics.remove(0).properties, doubts: scenario.doubts })
+        Ok(Sifted { properties: scenario.topics.remove(0).properties, questions: scenario.open_questions })
     }
 
     /// Sifts the settings of a client of this kind and library.
@@ -80,7 +80,10 @@ impl Sieve {
         client.settings_mut().expect("only a service has no settings").properties = values(settings);
         scenario.workloads.push(client);
         self.sift(&mut scenario, settings)?;
-        Ok(Sifted { properties: scenario.workloads[0].settings().properties.clone(), doubts: scenario.doubts })
+        Ok(Sifted {
+            properties: scenario.workloads[0].settings().properties.clone(),
+            questions: scenario.open_questions,
+        })
     }
 
     fn sift(&mut self, scenario: &mut Scenario, settings: &Settings) -> Result<(), ScenarioError> {
@@ -94,7 +97,7 @@ impl Sieve {
                 return Err(setting.origin.error(message));
             } else {
                 let cause = format!("the runs leave out {name}, which Kafka may reject ({message})");
-                rejected.push(Doubt::new(name, cause, "correct it").with_value(&setting.value));
+                rejected.push(OpenQuestion::new(name, cause, "correct it").with_value(&setting.value));
             }
         }
 
@@ -103,12 +106,12 @@ impl Sieve {
                 self.ignored.insert(&setting.origin.file, &reason, key);
             }
         }
-        scenario.doubts.retain(|doubt| rejected.iter().all(|other| other.id != doubt.id));
-        scenario.doubts.extend(rejected);
-        for doubt in &mut scenario.doubts {
-            if let Some(setting) = settings.get(&doubt.id) {
-                doubt.file = Some(setting.origin.file.clone());
-                doubt.line = setting.origin.line;
+        scenario.open_questions.retain(|question| rejected.iter().all(|other| other.id != question.id));
+        scenario.open_questions.extend(rejected);
+        for question in &mut scenario.open_questions {
+            if let Some(setting) = settings.get(&question.id) {
+                question.file = Some(setting.origin.file.clone());
+                question.line = setting.origin.line;
             }
         }
         Ok(())

@@ -15,7 +15,7 @@ use crate::{
 };
 use collections::SortedSet;
 use metadata::config::broker_keys;
-use scenario::{Library, PropertyMap, Scenario, TimeSpan, TopicSpec, Workload, WorkloadKind, doubt::Waiver};
+use scenario::{Library, PropertyMap, Scenario, TimeSpan, TopicSpec, Workload, WorkloadKind, open_question::Waiver};
 
 /// A setting whose value is unknown, and the value that the check has taken.
 struct StandIn {
@@ -35,7 +35,7 @@ pub(crate) struct StandIns {
 impl StandIns {
     pub(super) fn new(deployment: &Deployment, accepted: &[Waiver]) -> Self {
         let mut gaps = deployment.gaps.clone();
-        gaps.retain(|gap| !accepted.iter().any(|waiver| waiver.covers(&gap.doubt())));
+        gaps.retain(|gap| !accepted.iter().any(|waiver| waiver.covers(&gap.question())));
         Self { gaps, taken: Vec::new() }
     }
 

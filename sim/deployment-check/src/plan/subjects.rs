@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{model::Settings, standard::FailureScope};
 use collections::{SortedMap, SortedSet};
-use scenario::{PropertyMap, Scenario, ScenarioError, TopicSpec, doubt::Doubt};
+use scenario::{PropertyMap, Scenario, ScenarioError, TopicSpec, open_question::OpenQuestion};
 use std::cmp::Reverse;
 
 /// Topic configs, each with a value that no run reaches. From there on, all values behave alike.
@@ -46,8 +46,8 @@ pub(super) struct TopicClass {
     pub partitions: Vec<PlacedPartition>,
     /// The configs of the first partition's topic, which stands for the others.
     properties: PropertyMap,
-    /// The doubts about the configs of all topics.
-    doubts: SortedSet<Doubt>,
+    /// The open questions about the configs of all topics.
+    questions: SortedSet<OpenQuestion>,
 }
 
 /// What follows from the own configs of a topic.
@@ -110,10 +110,10 @@ pub(super) fn classes(
             key,
             partitions: Vec::new(),
             properties: traits.sifted.properties.clone(),
-            doubts: SortedSet::new(),
+            questions: SortedSet::new(),
         });
         class.partitions.push(partition.clone());
-        class.doubts.extend(traits.sifted.doubts.iter().cloned());
+        class.questions.extend(traits.sifted.questions.iter().cloned());
     }
 
     let mut classes: Vec<TopicClass> = classes.into_values().collect();
@@ -147,7 +147,7 @@ impl Subject {
             properties: class.properties.clone(),
             ..TopicSpec::new(&name, 1)
         });
-        template.doubts.extend(class.doubts.iter().cloned());
+        template.open_questions.extend(class.questions.iter().cloned());
 
         let Application { producer, consumer, names } = application;
         let mut producers = producer.workload.on_topic(&name);
@@ -156,7 +156,7 @@ impl Subject {
         if common.offsets_topic.is_some() {
             template.workloads.push(consumer.workload.on_topic(&name));
         }
-        template.doubts.extend(producer.doubts.iter().chain(&consumer.doubts).cloned());
+        template.open_questions.extend(producer.questions.iter().chain(&consumer.questions).cloned());
 
         let topics = class.partitions.iter().map(|partition| partition.topic.clone()).collect();
         Self {

@@ -122,13 +122,13 @@ fn each_profile_of_an_application_gets_its_own_run() {
 }
 
 #[test]
-fn doubt_about_library_reaches_the_runs_unless_only_java_has_the_keys() {
-    let doubts = |text: &str| runs(&deployment_in(text), "broker-crash").remove(0).scenario.unwrap().doubts;
-    let has_doubt =
-        |text: &str| doubts(text).iter().any(|it| it.id == "library" && it.file.as_deref() == Some("input"));
-    assert!(has_doubt(LIBRDKAFKA));
+fn question_about_library_reaches_the_runs_unless_only_java_has_the_keys() {
+    let questions = |text: &str| runs(&deployment_in(text), "broker-crash").remove(0).scenario.unwrap().open_questions;
+    let has_question =
+        |text: &str| questions(text).iter().any(|it| it.id == "library" && it.file.as_deref() == Some("input"));
+    assert!(has_question(LIBRDKAFKA));
     for line in ["key.serializer=a.B", "max.block.ms=90000", "sasl.jaas.config=a"] {
-        assert!(!has_doubt(&format!("{LIBRDKAFKA}{line}")), "{line}");
+        assert!(!has_question(&format!("{LIBRDKAFKA}{line}")), "{line}");
     }
 }
 

@@ -5,7 +5,7 @@ use crate::model::{ClientRole, Deployment, Gap, HiddenSetting, Setting, Settings
 use metadata::config::keys::{self, ConfigScope};
 use scenario::{
     ClientKeyClass, Library,
-    doubt::can_only_slow_down,
+    open_question::can_only_slow_down,
     properties_file::{is_consumer_key, is_producer_key},
 };
 

@@ -294,11 +294,11 @@ fn misspelled_key_is_named_and_ignored_as_in_kafka() {
 }
 
 #[test]
-fn config_that_kafka_rejects_is_doubt_even_when_no_run_needs_it() {
+fn config_that_kafka_rejects_is_open_question_even_when_no_run_needs_it() {
     for (key, value) in [("delete.retention.ms", "7d"), ("log.retention.hours", "1"), ("min.insync.replica", "2")] {
         let text = STRIMZI.replace("partitions: 6,", &format!("config: {{ {key}: {value} }},"));
         let plan = plan_of("k.yaml", &text);
-        assert!(plan.subjects[0].base.doubts.iter().any(|doubt| doubt.id == key), "{key}");
+        assert!(plan.subjects[0].base.open_questions.iter().any(|question| question.id == key), "{key}");
     }
 }
 

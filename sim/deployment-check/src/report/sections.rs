@@ -43,7 +43,7 @@ pub(crate) fn of_check(results: &CheckReport<'_>, verdict: &CheckVerdict) -> Vec
     vec![
         Section::new("Weaknesses", vec![weakness_list(&verdict.weaknesses)]),
         unfinished(results.rows.iter().collect()),
-        doubts(verdict),
+        questions(verdict),
         deployment(results.summary),
         costs(results),
         advice(results),
@@ -78,11 +78,11 @@ pub(crate) fn unfinished(rows: Vec<&CheckedFailure>) -> Section {
     Section::new("Runs without a result", vec![Block::sentences(sentences)])
 }
 
-/// Lists the open doubts, and then the waived ones with their reasons.
-pub(crate) fn doubts(verdict: &CheckVerdict) -> Section {
+/// Lists the open questions, and then the waived ones with their reasons.
+pub(crate) fn questions(verdict: &CheckVerdict) -> Section {
     let mut items = Vec::new();
-    for doubt in &verdict.doubts {
-        items.push(AdviceItem { heading: format!("{doubt}."), details: vec![waiving(doubt)] });
+    for question in &verdict.open_questions {
+        items.push(AdviceItem { heading: format!("{question}."), details: vec![waiving(question)] });
     }
     for waiver in &verdict.accepted {
         let name = if waiver.value.is_empty() { waiver.id.clone() } else { format!("{}={}", waiver.id, waiver.value) };

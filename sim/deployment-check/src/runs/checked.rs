@@ -7,7 +7,7 @@ use runtime::task::block_on_real;
 use scenario::{
     Bounds, Scenario,
     advice::{Goal, candidates},
-    doubt::Doubt,
+    open_question::OpenQuestion,
 };
 use sim::{
     batch::{
@@ -109,9 +109,9 @@ impl CheckedFailure {
     }
 
     /// Returns the reasons why Kafka might break a promise that the runs have kept.
-    pub fn doubts(&self) -> impl Iterator<Item = &Doubt> {
-        let open = self.runs.iter().flat_map(|(_, run)| &run.doubts.open);
-        open.filter(|doubt| doubt.outcomes.iter().any(|name| self.failure.promise.covers(*name)))
+    pub fn questions(&self) -> impl Iterator<Item = &OpenQuestion> {
+        let open = self.runs.iter().flat_map(|(_, run)| &run.questions.open);
+        open.filter(|question| question.outcomes.iter().any(|name| self.failure.promise.covers(*name)))
     }
 
     /// Returns the changes that may reduce the cost. There are none unless the failure [`Self::is_complete`].

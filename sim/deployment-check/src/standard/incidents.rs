@@ -65,7 +65,7 @@ pub(super) fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Sc
     scenario.cluster.defaults = base.cluster.defaults;
     scenario.cluster.kafka = base.cluster.kafka;
     scenario.cluster.zookeeper = base.cluster.zookeeper;
-    scenario.doubts.clone_from(&base.doubts);
+    scenario.open_questions.clone_from(&base.open_questions);
     scenario.accept.extend(base.accept.iter().cloned());
 
     let factors =

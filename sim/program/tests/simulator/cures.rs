@@ -135,7 +135,7 @@ mod slow {
             git("-c user.name=test -c user.email=test@example.org -c commit.gpgsign=false commit --message change");
         };
         let write = |file: &str, text: &str| fs::write(folder.path().join(file), text).unwrap();
-        // The job names no library, so each of its checks has a doubt.
+        // The job names no library, so each of its checks has an open question.
         let job = || check(folder.path(), ". --baseline-ref HEAD --only isolated-leader");
 
         write("server.properties", "default.replication.factor=3\nmin.insync.replicas=2\n");

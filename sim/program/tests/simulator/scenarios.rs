@@ -29,7 +29,7 @@ fn event_log(file: &str, Variant { name, scenario }: &Variant) -> String {
     let name = name.as_ref().map_or(file.into(), |variant| format!("{file} {variant}"));
     let outcome = run::run(scenario, seed, RunOptions::default());
     assert!(outcome.failure.is_none(), "{name}: {}", outcome.verdict());
-    assert!(!outcome.is_inconclusive(), "{name}: {:?}", outcome.doubts.open);
+    assert!(!outcome.is_inconclusive(), "{name}: {:?}", outcome.questions.open);
     // Otherwise a scenario could pass only because its faults have switched off the invariants that it tests.
     let is_meant_to_exceed = ["beyond/", "outcomes/", "incidents/"].iter().any(|folder| name.starts_with(folder));
     let exceeded = &outcome.unguaranteed_partitions;

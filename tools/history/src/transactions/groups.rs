@@ -196,15 +196,15 @@ impl TransactionHistory {
         let records = unprocessed.into_iter().flat_map(|range| reads.received(range));
         let mut records = records.filter(|(offset, _)| !is_removed(tp, Some(*offset)));
         let mut uncertain = uncertain.iter().peekable();
-        let mut excuses = Vec::new();
+        let mut exempted = Vec::new();
         let missing = records.find(|(offset, _)| {
             while uncertain.next_if(|(run, _)| run.end <= *offset).is_some() {}
-            let excuse = uncertain.peek().filter(|(run, _)| run.contains(offset));
-            excuse.inspect(|(_, name)| excuses.push(*name)).is_none()
+            let covering = uncertain.peek().filter(|(run, _)| run.contains(offset));
+            covering.inspect(|(_, name)| exempted.push(*name)).is_none()
         });
         drop(records);
-        excuses.dedup();
-        for name in excuses {
+        exempted.dedup();
+        for name in exempted {
             self.exempt_offsets(&[name], AnomalyKind::NotProcessed);
         }
         if let Some((offset, name)) = missing {

@@ -7,8 +7,8 @@ use super::{
 };
 use crate::{
     KafkaVersion,
-    doubt::{AVAILABILITY, SPEED, Situation},
     fault::FaultKind,
+    open_question::{AVAILABILITY, SPEED, Situation},
 };
 use history::outcomes::OutcomeName::{
     self, AbortedReads, DeadLettered, Duplicated, EndToEndLatency, Expired, Failed, GivenUp, Lag, Lost, Offline,

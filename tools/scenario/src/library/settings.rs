@@ -116,7 +116,7 @@ const CONSUMER: &[(&str, Values, &str)] = &[
     // Whether a group looks for new partitions, and how often, if not with each refresh of the metadata.
     ("partitions.watch", BOOLEAN, "true"),
     ("partitions.watch.interval.ms", AtLeast(1), ""),
-    // Whether a member keeps its partitions until its handler returns. In a run it does, so `false` raises a doubt.
+    // Whether a member keeps its partitions until its handler returns. In a run it does, so `false` raises a question.
     ("rebalance.waits.for.handler", BOOLEAN, "true"),
     // The timeout in a JoinGroup request, if it is not `max.poll.interval.ms`.
     ("rebalance.timeout.ms", AtLeast(1), ""),

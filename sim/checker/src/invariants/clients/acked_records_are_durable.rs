@@ -47,13 +47,13 @@ fn at_end(ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
     });
     let mut lost = lost.filter(|(tag, partition, offset)| {
         let is_destroyed = match offset {
-            Some(offset) => ledger.excuses().covers_record_at(*tag, partition.by_id(), *offset),
-            None => ledger.excuses().covers_offsets_from(partition.by_id(), Offset::ZERO),
+            Some(offset) => ledger.exemption_rules().covers_record_at(*tag, partition.by_id(), *offset),
+            None => ledger.exemption_rules().covers_offsets_from(partition.by_id(), Offset::ZERO),
         };
         // The record of a transaction is promised only by its commit, which `committed_transactions_are_durable` checks.
         let is_plain = ledger.client_transactions.transaction_of(*tag).is_none();
         let harm: &[_] = if is_plain { &[OutcomeName::Lost] } else { &[] };
-        !((is_destroyed || ledger.excuses().covers_record(*tag)) && ledger.exemptions.excuse_harm(harm))
+        !((is_destroyed || ledger.exemption_rules().covers_record(*tag)) && ledger.exemptions.excuse_harm(harm))
     });
     let Some((tag, partition, offset)) = lost.next() else { return Ok(()) };
     let lost = 1 + lost.count();

@@ -28,8 +28,10 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         Some(_) if sent.to.topic_id != tp.topic_id => Ok(()),
         Some(first)
             if (&sent.to, first) != (tp, *offset)
-                && !ledger.excuses().covers_retry(tp.by_id(), first.max(*offset))
-                && ![first, *offset].into_iter().any(|at| ledger.excuses().covers_record_at(*tag, tp.by_id(), at)) =>
+                && !ledger.exemption_rules().covers_retry(tp.by_id(), first.max(*offset))
+                && ![first, *offset]
+                    .into_iter()
+                    .any(|at| ledger.exemption_rules().covers_record_at(*tag, tp.by_id(), at)) =>
         {
             Err(format!("record {tag} appears at {} offset {first} and at {tp} offset {offset}", sent.to))
         }

@@ -45,9 +45,10 @@ impl Check for OneValuePerOffset {
         let first = *known;
         let is_lost = |tag: Option<RecordTag>| match tag {
             Some(tag) => {
-                ledger.excuses().covers_record_at(tag, tp.by_id(), *offset) || ledger.excuses().covers_record(tag)
+                ledger.exemption_rules().covers_record_at(tag, tp.by_id(), *offset)
+                    || ledger.exemption_rules().covers_record(tag)
             }
-            None => ledger.excuses().covers_offset(tp.by_id(), *offset),
+            None => ledger.exemption_rules().covers_offset(tp.by_id(), *offset),
         };
         if first == tag || is_lost(tag) {
             return Ok(());

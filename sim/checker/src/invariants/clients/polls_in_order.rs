@@ -57,9 +57,10 @@ impl Check for PollsInOrder {
             Visibility::Visible => ledger.has_only_client_history() && ledger.client_transactions.writes(&from.topic),
             Visibility::Undecided => false,
         };
-        let is_lost = |at| ledger.excuses().covers_offset(from.by_id(), at);
+        let is_lost = |at| ledger.exemption_rules().covers_offset(from.by_id(), at);
         let was_aborted = |at| {
-            ledger.client_transactions.is_read_committed(*reader) && ledger.excuses().covers_abort(from.by_id(), at)
+            ledger.client_transactions.is_read_committed(*reader)
+                && ledger.exemption_rules().covers_abort(from.by_id(), at)
         };
         let may_skip = |at| is_removed(at) || is_hidden(at) || is_lost(at) || was_aborted(at);
         if *offset >= expected && (expected.0..offset.0).map(Offset).all(may_skip) {

@@ -44,8 +44,8 @@ impl Check for RealTimeOrder {
                             && before >= *offset
                             && ![before, *offset]
                                 .into_iter()
-                                .any(|at| ledger.excuses().covers_offset(to.by_id(), at))
-                            && !ledger.excuses().covers_record(*tag) =>
+                                .any(|at| ledger.exemption_rules().covers_offset(to.by_id(), at))
+                            && !ledger.exemption_rules().covers_record(*tag) =>
                     {
                         Err(format!(
                             "{to}: offset {before} was acknowledged before {tag} was sent, but {tag} is at offset \

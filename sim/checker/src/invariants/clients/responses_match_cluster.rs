@@ -41,7 +41,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
     for entry in exchange.answers() {
         if let Err(what) = check_entry(ledger, exchange, &entry)
-            && !ledger.excuses().covers_answer(exchange, AnswerSource::Metadata)
+            && !ledger.exemption_rules().covers_answer(exchange, AnswerSource::Metadata)
         {
             return Err(format!("{exchange} returned for {entry}: {what}"));
         }

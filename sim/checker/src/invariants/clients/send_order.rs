@@ -27,7 +27,7 @@ impl Check for SendOrder {
         match observed.event {
             AnyEvent::Client(ClientEvent::Polled { from, offset, tag, reader: ClientEvent::DRAIN })
                 if ledger.sent.get(*tag).is_some_and(|sent| sent.safe)
-                    && !ledger.excuses().covers_retry(from.by_id(), *offset) =>
+                    && !ledger.exemption_rules().covers_retry(from.by_id(), *offset) =>
             {
                 match self.last.insert((from.clone(), tag.writer), (*tag, *offset)) {
                     Some((earlier, at)) if earlier.operation >= tag.operation => {

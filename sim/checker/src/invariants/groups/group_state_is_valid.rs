@@ -270,7 +270,7 @@ impl GroupStateIsValid {
 
     fn verdict(&self, ledger: &Ledger, name: &str, what: &str) -> Result<(), String> {
         let has_failed = ledger.metadata.offsets_partition(name).is_some_and(|tp| self.failed.contains(&tp));
-        let is_excused = ledger.excuses().has_group_lost_state(name)
+        let is_excused = ledger.exemption_rules().has_group_lost_state(name)
             && ledger.exemptions.grant(Exemption::LostGroupState)
             || has_failed && ledger.exemptions.grant(Exemption::UnreportedWrite);
         if is_excused { Ok(()) } else { Err(format!("group {name}: {what}")) }

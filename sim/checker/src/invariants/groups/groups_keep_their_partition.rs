@@ -92,7 +92,10 @@ mod tests {
         let restore = ClusterEvent::QuorumRestored { offset: backup().ledger.metadata.image.offset() };
         let Fixture { verdict, ledger, .. } = write_to_new_topic(write_to_new_topic(backup(), 71).inject(restore), 72);
         assert_eq!(verdict, Ok(()));
-        assert!(ledger.excuses().has_group_lost_state("readers") && !ledger.excuses().has_group_lost_state("others"));
+        assert!(
+            ledger.exemption_rules().has_group_lost_state("readers")
+                && !ledger.exemption_rules().has_group_lost_state("others")
+        );
         let removal = metadata::record::Record::RemoveTopic { topic_id: TopicId(uuid::Uuid::from_u128(71)) };
         assert_violation(
             write_to_new_topic(write_to_new_topic(backup(), 71).record(removal), 72).verdict,

@@ -185,7 +185,7 @@ fn is_hanging_at(ledger: &Ledger, tp: TopicPartition, offset: Offset) -> bool {
         let holds_back = first == offset
             || is_below_loss
             || (first < offset && ledger.losses.has_lost_marker_above(tp, open, offset));
-        if holds_back && ledger.excuses().has_producer_lost_state(open.producer().id) {
+        if holds_back && ledger.exemption_rules().has_producer_lost_state(open.producer().id) {
             runtime::mark!(is_below_loss, "a group waits behind a transaction that hangs below lost records");
             return true;
         }

@@ -69,7 +69,7 @@ impl Check for ProcessedOnce {
                 };
                 // A member whose position was lost resets it.
                 let is_excused = || {
-                    ledger.excuses().covers_offsets_from(from.by_id(), *offset)
+                    ledger.exemption_rules().covers_offsets_from(from.by_id(), *offset)
                         || self.rewound.iter().any(is_rewound) && ledger.exemptions.grant(Exemption::LateCommit)
                 };
                 if !processed.entry(from.clone()).or_default().insert(*offset) && !is_excused() {

@@ -62,7 +62,7 @@ fn answering_since(ledger: &Ledger, group: &str, client: Option<BrokerId>, asked
 /// Like [`overdue`], unless the group has lost records.
 fn missed(ledger: &Ledger, group: &str, since: SimTime, timeout: Duration) -> Option<String> {
     let is_excused =
-        || ledger.excuses().has_group_lost_state(group) && ledger.exemptions.grant(Exemption::LostGroupState);
+        || ledger.exemption_rules().has_group_lost_state(group) && ledger.exemptions.grant(Exemption::LostGroupState);
     overdue(ledger, since, timeout).filter(|_| !is_excused())
 }
 

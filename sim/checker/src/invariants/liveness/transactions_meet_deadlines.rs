@@ -119,7 +119,7 @@ impl TransactionsMeetDeadlines {
             };
             let is_excused = || {
                 ledger.transactions.is_incomplete && ledger.exemptions.grant(Exemption::UnreportedWrite)
-                    || ledger.excuses().has_id_lost_state(id)
+                    || ledger.exemption_rules().has_id_lost_state(id)
                         && ledger.exemptions.grant(Exemption::LostTransactionState)
             };
             if let Some(late) = late.filter(|_| !is_excused()) {

@@ -115,7 +115,7 @@ impl Comparison<'_> {
         }
 
         match self.check_records(has_true_timestamps) {
-            Err(_) if self.ledger.excuses().covers_offsets_from(self.source, batch.base_offset) => Ok(()),
+            Err(_) if self.ledger.exemption_rules().covers_offsets_from(self.source, batch.base_offset) => Ok(()),
             verdict => verdict,
         }
     }

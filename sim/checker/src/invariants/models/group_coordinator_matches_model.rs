@@ -76,7 +76,7 @@ struct Shard {
     loaded_at: u64,
     groups: SortedMap<GroupId, Arc<Group>>,
     /// Why the ledger may not know the records that the coordinator has loaded.
-    doubt: Option<Exemption>,
+    exemption: Option<Exemption>,
     /// The groups that may lack a record, which compaction has removed in favour of one that was then lost.
     incomplete_groups: SortedSet<GroupId>,
     /// A response that is right only if the shard had stopped serving, which no event shows. If the shard writes again
@@ -90,7 +90,7 @@ struct Poll {
     image: Arc<Image>,
     /// [`Shard::loaded_at`], or `None` if the broker does not serve the group.
     loaded_at: Option<u64>,
-    doubt: Option<Exemption>,
+    exemption: Option<Exemption>,
     before: Arc<Group>,
     after: Arc<Group>,
     /// The records with which the poll has changed the group.
@@ -271,17 +271,17 @@ fn named_groups(served: &ServedRequest) -> Option<Vec<&wire::GroupId>> {
 impl Shard {
     fn load(ledger: &Ledger, observed: &ObservedEvent<'_>, tp: TopicPartition, leader_epoch: LeaderEpoch) -> Self {
         // Compaction may have removed a record in favour of one that was then lost.
-        let doubt = ledger.losses.is_superseded(observed.broker, tp).then_some(Exemption::SupersededReplica);
+        let exemption = ledger.losses.is_superseded(observed.broker, tp).then_some(Exemption::SupersededReplica);
         let removed = ledger.contents().group_records_with_lost_successor(observed.broker, tp, Offset(i64::MAX));
         let incomplete_groups = removed.iter().map(|record| record.group().clone()).collect();
         let loaded_at = observed.ordinal;
         let mut shard =
-            Self { leader_epoch, loaded_at, groups: SortedMap::new(), doubt, incomplete_groups, suspicion: None };
+            Self { leader_epoch, loaded_at, groups: SortedMap::new(), exemption, incomplete_groups, suspicion: None };
 
         for batch in ledger.contents().coordinator_log(observed.broker, tp, Offset(i64::MAX)) {
             match batch {
                 Some(batch) => shard.apply(batch, loaded_at),
-                None => shard.doubt = Some(Exemption::UnreportedWrite),
+                None => shard.exemption = Some(Exemption::UnreportedWrite),
             }
         }
         for group in shard.groups.values_mut().map(Arc::make_mut) {
@@ -290,8 +290,8 @@ impl Shard {
         shard
     }
 
-    fn doubt_about(&self, group: &str) -> Option<Exemption> {
-        self.doubt.or(self.incomplete_groups.contains(group).then_some(Exemption::LossInPartition))
+    fn exemption_for(&self, group: &str) -> Option<Exemption> {
+        self.exemption.or(self.incomplete_groups.contains(group).then_some(Exemption::LossInPartition))
     }
 
     fn group_mut(&mut self, id: &GroupId) -> &mut Group {
@@ -379,7 +379,7 @@ impl Coordinator {
         Poll {
             image,
             loaded_at: shard.map(|shard| shard.loaded_at),
-            doubt: shard.and_then(|shard| shard.doubt_about(id)),
+            exemption: shard.and_then(|shard| shard.exemption_for(id)),
             after: before.clone(),
             before,
             written: Vec::new(),
@@ -461,8 +461,8 @@ impl Coordinator {
         }
 
         let (what, poll) = violation.expect("a request has a poll");
-        let doubt = polls.iter().find_map(|poll| poll.doubt);
-        if doubt.is_some_and(|doubt| ledger.exemptions.grant(doubt)) {
+        let exemption = polls.iter().find_map(|poll| poll.exemption);
+        if exemption.is_some_and(|exemption| ledger.exemptions.grant(exemption)) {
             return Ok(());
         }
         Err(format!("{what}; {group_id} is {}", poll.before))
@@ -542,8 +542,8 @@ impl ReferenceModel for GroupCoordinators {
         }
 
         let shard = coordinator.shards.get(&tp);
-        let doubt = records.iter().find_map(|record| shard?.doubt_about(record.group()));
-        if verdict.is_err() && doubt.is_some_and(|doubt| ledger.exemptions.grant(doubt)) {
+        let exemption = records.iter().find_map(|record| shard?.exemption_for(record.group()));
+        if verdict.is_err() && exemption.is_some_and(|exemption| ledger.exemptions.grant(exemption)) {
             return Ok(());
         }
         verdict

@@ -84,7 +84,7 @@ fn groups_of(request: &ServedRequest) -> Vec<&str> {
 /// Drops a violation if the coordinator's log of the group differs from the ledger's: compaction may have acted on
 /// records that were lost later.
 fn unless_lost(ledger: &Ledger, group: &str, verdict: Result<(), String>) -> Result<(), String> {
-    if verdict.is_err() && ledger.excuses().has_group_lost_state(group) {
+    if verdict.is_err() && ledger.exemption_rules().has_group_lost_state(group) {
         ledger.exemptions.grant(Exemption::LostGroupState);
         return Ok(());
     }

@@ -61,7 +61,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         let is_always = |result| images().all(|image| agrees(image, exchange, entry) == Some(result));
         let must_change = exchange.is(&REFUSING_REPEATS) && entry.error().is_none();
         if (is_always(false) || must_change && is_always(true))
-            && !ledger.excuses().covers_answer(exchange, AnswerSource::Metadata)
+            && !ledger.exemption_rules().covers_answer(exchange, AnswerSource::Metadata)
         {
             return Err(format!("{exchange} got {} for {entry}, which the metadata contradicts", entry.error()));
         }

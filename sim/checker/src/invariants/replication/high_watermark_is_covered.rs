@@ -102,7 +102,7 @@ impl Check for HighWatermarkIsCovered {
 fn is_lost_to_successor(ledger: &Ledger, tp: TopicPartition, leader_epoch: LeaderEpoch, offset: Offset) -> bool {
     let latest = ledger.committed.get(tp).and_then(|committed| committed.leader);
     let is_replaced = latest.is_some_and(|(_, latest)| leader_epoch < latest);
-    let is_lost = is_replaced && ledger.excuses().covers_offset(tp, offset);
+    let is_lost = is_replaced && ledger.exemption_rules().covers_offset(tp, offset);
     runtime::mark!(is_lost, "a replaced leader counts a fetch from before its follower truncated");
     is_lost
 }

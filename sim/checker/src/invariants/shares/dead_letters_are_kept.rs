@@ -54,7 +54,7 @@ fn may_lack_letters(ledger: &Ledger, topic_id: TopicId) -> bool {
     topic.partitions().map(|(partition, _)| TopicPartition { topic_id, partition }).any(|tp| {
         ledger.committed.expired_below(tp) > Offset::ZERO
             || ledger.compaction.history(tp).is_some_and(|cleaned| cleaned.has_removals())
-            || !ledger.guarantees.is_durable(tp) && ledger.excuses().covers_offsets_from(tp, Offset::ZERO)
+            || !ledger.guarantees.is_durable(tp) && ledger.exemption_rules().covers_offsets_from(tp, Offset::ZERO)
     })
 }
 

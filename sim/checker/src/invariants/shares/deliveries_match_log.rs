@@ -28,7 +28,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         Visibility::Visible => Ok(()),
         Visibility::Undecided | Visibility::Aborted if !is_read_committed => Ok(()),
         // The record, or the marker that committed it, may be lost.
-        _ if ledger.excuses().covers_offsets_from(from.by_id(), *offset) => Ok(()),
+        _ if ledger.exemption_rules().covers_offsets_from(from.by_id(), *offset) => Ok(()),
         visibility => Err(format!("{group} got {from} offset {offset}, which is {visibility:?}")),
     }
 }

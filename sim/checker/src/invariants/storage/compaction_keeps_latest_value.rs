@@ -172,8 +172,8 @@ impl CompactionKeepsLatestValue {
         let partition = &self.partitions[name];
         let known = partition.records.range(from..).map(|(offset, known)| (*offset, known.keyed.key));
         let mut all = known.chain(partition.displaced.range((from, 0)..).copied());
-        all.any(|(offset, other)| other == key && ledger.excuses().covers_offset(tp, offset))
-            || self.has_indeterminate(name, key, false) && ledger.excuses().covers_offsets_from(tp, from)
+        all.any(|(offset, other)| other == key && ledger.exemption_rules().covers_offset(tp, offset))
+            || self.has_indeterminate(name, key, false) && ledger.exemption_rules().covers_offsets_from(tp, from)
     }
 
     fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: SimTime) {

@@ -82,7 +82,7 @@ impl Check for FlushedBeforeVisible {
         };
         let Some(leader) = leader else { return Ok(()) };
         let synced = synced_on(leader, tp).max(self.synced_when_served.get(&tp).copied().unwrap_or(Offset::ZERO));
-        if *offset < synced || ledger.excuses().covers_offset(tp, *offset) {
+        if *offset < synced || ledger.exemption_rules().covers_offset(tp, *offset) {
             return Ok(());
         }
         Err(format!(

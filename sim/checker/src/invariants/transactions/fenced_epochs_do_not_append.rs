@@ -40,7 +40,7 @@ impl Check for FencedEpochsDoNotAppend {
             let has_effect = || ledger.committed[tp].transactions.of(batch).is_some();
             if batch.producer_epoch < *highest
                 && has_effect()
-                && !ledger.excuses().covers_reused_epoch(batch.producer_id)
+                && !ledger.exemption_rules().covers_reused_epoch(batch.producer_id)
             {
                 return Err(format!(
                     "{tp}: offset {} is from {}, after epoch {highest}",

@@ -62,7 +62,7 @@ impl Check for MarkersEndOneTransaction {
         let is_late = || [name, other].into_iter().any(|name| clients.may_be_affected_by_late_request(name));
         if other == name
             || is_late() && ledger.exemptions.grant(Exemption::LateTransactionRequest)
-            || ledger.excuses().covers_offset(at.by_id(), first)
+            || ledger.exemption_rules().covers_offset(at.by_id(), first)
         {
             return Ok(());
         }

@@ -92,8 +92,10 @@ impl Check for TransactionsEnd {
         self.in_progress.retain(|id, times| {
             let is_unknown =
                 || ledger.transactions.is_incomplete && ledger.exemptions.grant(Exemption::UnreportedWrite);
-            let is_lost =
-                || ledger.excuses().has_id_lost_state(id) && ledger.exemptions.grant(Exemption::LostTransactionState);
+            let is_lost = || {
+                ledger.exemption_rules().has_id_lost_state(id)
+                    && ledger.exemptions.grant(Exemption::LostTransactionState)
+            };
             let is_blocked =
                 || waits_for_corrupt_leader(ledger, id) && ledger.exemptions.grant(Exemption::ExceededTolerance);
             !(is_overdue(times) && (is_unknown() || is_lost() || is_blocked()))
@@ -110,8 +112,10 @@ impl Check for TransactionsEnd {
 
     fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
         // After a loss, the run does not wait for transactions to end.
-        let is_excused =
-            || !ledger.excuses().guarantees_transactions() && ledger.exemptions.grant(Exemption::LostTransactionState);
+        let is_excused = || {
+            !ledger.exemption_rules().guarantees_transactions()
+                && ledger.exemptions.grant(Exemption::LostTransactionState)
+        };
         match ledger.contents().open_transactions().next().filter(|_| end.drained && !is_excused()) {
             Some((tp, open)) => Err(format!(
                 "{tp}: the transaction of {} from offset {} never ended",

@@ -44,12 +44,13 @@ impl Ledger {
     /// Returns whether a group commits before it processes, or may have reset its position to the end of a partition.
     fn may_skip(&self, group: &str, tp: &NamedPartition) -> bool {
         self.reads.skipping.contains(group)
-            || self.reads.resetting_to_end.contains(group) && self.excuses().may_lack_position(group, tp.by_id())
+            || self.reads.resetting_to_end.contains(group)
+                && self.exemption_rules().may_lack_position(group, tp.by_id())
     }
 
     fn is_unreadable(&self, tp: &NamedPartition, offset: Offset) -> bool {
         self.compaction.is_removed(tp, offset)
             || self.committed.is_skipped(tp.by_id(), offset)
-            || self.excuses().covers_offset(tp.by_id(), offset)
+            || self.exemption_rules().covers_offset(tp.by_id(), offset)
     }
 }

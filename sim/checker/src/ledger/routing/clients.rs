@@ -50,7 +50,7 @@ impl Ledger {
     fn judge_anomalies(&mut self) {
         while let Some(anomaly) = self.client_transactions.anomalies().get(self.exemptions.excused_anomalies.len()) {
             let is_excused =
-                self.excuses().exemption_of(anomaly).is_some_and(|exemption| self.exemptions.grant(exemption));
+                self.exemption_rules().exemption_of(anomaly).is_some_and(|exemption| self.exemptions.grant(exemption));
             if is_excused {
                 self.exemptions.excuse_harm(anomaly.kind.outcomes());
             }

@@ -149,7 +149,7 @@ impl<'a> ErrorResponse<'a> {
     /// Returns the exemption as which a run counts a cause that the ledger cannot confirm, if it may have held.
     pub(super) fn exemption(&self, cause: Cause) -> Option<Exemption> {
         let Self { ledger, exchange, entry, .. } = *self;
-        let loss = |source| ledger.excuses().loss_behind(exchange, source);
+        let loss = |source| ledger.exemption_rules().loss_behind(exchange, source);
         match cause {
             Cause::InjectedDelay => {
                 (ledger.health.injects_until >= self.from && self.has_timed_out()).then_some(Exemption::InjectedDelay)
@@ -161,11 +161,11 @@ impl<'a> ErrorResponse<'a> {
             }
             Cause::LostMember => loss(AnswerSource::Member(entry.group?, exchange.member()?)),
             Cause::LostShareState => {
-                ledger.excuses().has_share_lost_state(&self.share_key()?).then_some(Exemption::LostGroupState)
+                ledger.exemption_rules().has_share_lost_state(&self.share_key()?).then_some(Exemption::LostGroupState)
             }
             Cause::LostOutcome => {
                 let of_any = || ledger.transactions.all().find_map(|(id, _)| loss(AnswerSource::Transaction(id)));
-                let is_torn = !ledger.excuses().guarantees_transactions();
+                let is_torn = !ledger.exemption_rules().guarantees_transactions();
                 loss(AnswerSource::Group(entry.group?))
                     .or(is_torn.then_some(Exemption::LostTransactionState))
                     .or_else(of_any)

@@ -101,7 +101,7 @@ impl<'a> SharedLog<'a> {
         let read = LogRead { from: offset, log_start_offset: self.replica.client_start(), is_read_committed };
         !matches!(self.content(offset, read), Content::Record | Content::Uncommitted)
             || self.ledger.compaction.history(self.tp).is_some_and(|history| history.is_record_removed(offset))
-            || self.ledger.excuses().covers_offset(self.tp, offset)
+            || self.ledger.exemption_rules().covers_offset(self.tp, offset)
     }
 
     /// Returns whether a fetch has work to do if the replica has this high watermark.

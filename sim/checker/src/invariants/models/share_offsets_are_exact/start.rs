@@ -68,7 +68,7 @@ impl StartLookup {
         let is_certain = |offset: Offset| {
             (replica.client_start()..self.high_watermark).contains(&offset)
                 && !ledger.compaction.history(self.tp).is_some_and(|history| history.is_record_removed(offset))
-                && !ledger.excuses().covers_offset(self.tp, offset)
+                && !ledger.exemption_rules().covers_offset(self.tp, offset)
         };
         recent.map(|(offset, _)| *offset).find(|offset| *offset == chosen || is_certain(*offset))
     }

@@ -1,4 +1,4 @@
-//! Pure. The doubts about a run on real processes.
+//! Pure. The open questions about a run on real processes.
 //!
 //! Such a run drops the same inputs as a simulated one, and gregor's nodes differ from Kafka in the same ways. But it
 //! cannot look inside the nodes, so it assumes the situations that its faults can cause.
@@ -9,8 +9,8 @@ use sim::{
     run::RunOutcome,
     scenario::{
         KafkaVersion, Scenario, Workload,
-        doubt::{Doubt, RunFacts, Situation},
         fault::{FaultKind, TargetKind},
+        open_question::{OpenQuestion, RunFacts, Situation},
     },
 };
 
@@ -23,7 +23,7 @@ pub struct Participants {
     pub has_real_clients: bool,
 }
 
-/// Fills in the doubts of a run's result, and the waivers that it has used.
+/// Fills in the open questions of a run's result, and the waivers that it has used.
 pub fn add(outcome: &mut RunOutcome, scenario: &Scenario, played: &PlayedRun, participants: Participants) {
     let mut facts = RunFacts {
         outcomes: outcome.outcomes,
@@ -43,15 +43,16 @@ pub fn add(outcome: &mut RunOutcome, scenario: &Scenario, played: &PlayedRun, pa
         facts.observed.insert(Situation::AtLeastOnceMemberCrash);
     }
 
-    let mut doubted = scenario.clone();
-    doubted.doubts.extend(participants.kafka.and_then(|version| other_version(scenario, version)));
+    let mut as_played = scenario.clone();
+    as_played.open_questions.extend(participants.kafka.and_then(|version| other_version(scenario, version)));
     if played.killed_all_replicas && facts.faults.contains(&FaultKind::PowerLoss) {
         let cause = "all replicas of a partition failed, but a real process keeps its page cache in a power-loss";
-        doubted.doubts.push(Doubt::new("page-cache", cause, "use `gregor sim run`").about(&[Lost, Skipped, Torn]));
+        let question = OpenQuestion::new("page-cache", cause, "use `gregor sim run`");
+        as_played.open_questions.push(question.about(&[Lost, Skipped, Torn]));
     }
 
-    outcome.doubts = doubted.doubts_about(&facts);
-    outcome.caveats = outcome.doubts.notes();
+    outcome.questions = as_played.questions_about(&facts);
+    outcome.caveats = outcome.questions.notes();
 }
 
 fn possible_situations(scenario: &Scenario, played: &PlayedRun, facts: &RunFacts) -> Vec<Situation> {
@@ -74,8 +75,8 @@ fn possible_situations(scenario: &Scenario, played: &PlayedRun, facts: &RunFacts
     situations
 }
 
-/// Returns a doubt if the scenario asks for another Kafka than the one that has played it.
-fn other_version(scenario: &Scenario, installed: KafkaVersion) -> Option<Doubt> {
+/// Returns an open question if the scenario asks for another Kafka than the one that has played it.
+fn other_version(scenario: &Scenario, installed: KafkaVersion) -> Option<OpenQuestion> {
     let cluster = &scenario.cluster;
     let described = cluster.kafka_version();
     let is_stated = cluster.kafka.is_some() || cluster.has_zookeeper();
@@ -83,14 +84,14 @@ fn other_version(scenario: &Scenario, installed: KafkaVersion) -> Option<Doubt> 
         return None;
     }
     let cause = format!("the scenario describes Kafka {described}, but the nodes were Kafka {installed}");
-    Some(Doubt::new("kafka-version", cause, "use `gregor sim run`").with_value(installed.to_string()))
+    Some(OpenQuestion::new("kafka-version", cause, "use `gregor sim run`").with_value(installed.to_string()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Returns the ids of the open doubts after one node has lost power.
+    /// Returns the ids of the open questions after one node has lost power.
     fn open(cluster: &str, kafka: Option<KafkaVersion>, killed_all_replicas: bool) -> String {
         let text = format!(
             "title = 't'\nduration = '30s'\ncluster = {{ defaults = 'kafka', {cluster} }}\ntopic = [{{ name = 'a' }}]\n\
@@ -102,11 +103,11 @@ mod tests {
 
         let mut outcome = RunOutcome::default();
         add(&mut outcome, &scenario, &played, Participants { kafka, has_real_clients: false });
-        Vec::from_iter(outcome.doubts.open.into_iter().map(|doubt| doubt.id)).join(" ")
+        Vec::from_iter(outcome.questions.open.into_iter().map(|question| question.id)).join(" ")
     }
 
     #[test]
-    fn run_has_doubt_when_its_nodes_are_not_those_of_scenario() {
+    fn run_has_open_question_when_its_nodes_are_not_those_of_scenario() {
         let kafka = Some(KafkaVersion::new(4, 2));
         assert_eq!(open("brokers = 3", None, false), "");
         assert_eq!(open("brokers = 3", kafka, false), "");
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn power_loss_of_all_replicas_has_doubt() {
+    fn power_loss_of_all_replicas_has_open_question() {
         assert_eq!(open("brokers = 1", None, true), "page-cache");
     }
 }

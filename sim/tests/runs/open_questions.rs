@@ -1,12 +1,12 @@
-//! Tests that a run observes what its doubts depend on.
+//! Tests that a run observes what its open questions depend on.
 
 use gregor_sim::{
     run::{RunOptions, RunOutcome, run},
     scenario::Scenario,
 };
 
-/// Returns the id and the value of each open doubt of a run with these steps.
-fn open_doubts(acks: &str, steps: &[&str]) -> Vec<String> {
+/// Returns the id and the value of each open question of a run with these steps.
+fn open_questions(acks: &str, steps: &[&str]) -> Vec<String> {
     let steps: Vec<String> = steps.iter().map(|keys| format!("{{ at = '1250ms', duration = '1s', {keys} }}")).collect();
     let file = format!(
         "title = 't'\nduration = '3s'\ncluster = {{ defaults = 'kafka', combined = false, controllers = 1 }}\n\
@@ -17,7 +17,7 @@ fn open_doubts(acks: &str, steps: &[&str]) -> Vec<String> {
     );
     let outcome = run(&Scenario::parse(&file).expect("the scenario is valid"), 1, RunOptions::default());
     assert!(outcome.failure.is_none(), "{}", outcome.verdict());
-    outcome.doubts.open.iter().map(|doubt| format!("{}={}", doubt.id, doubt.value)).collect()
+    outcome.questions.open.iter().map(|question| format!("{}={}", question.id, question.value)).collect()
 }
 
 #[test]
@@ -30,13 +30,13 @@ fn only_faults_that_meet_nothing_are_idle() {
         "fault = 'disk-slow', node = 1",
     ];
     let idle = ["idle-fault=pause of 3", "idle-fault=client-cut of 101", "idle-fault=hold-requests of 2"];
-    assert_eq!(open_doubts("all", &steps), idle);
+    assert_eq!(open_questions("all", &steps), idle);
 }
 
 #[test]
-fn crash_without_acks_all_is_doubted_only_on_leader() {
-    assert_eq!(open_doubts("1", &["fault = 'kill', node = 1"]), ["unreplicated-records="]);
-    assert!(open_doubts("1", &["fault = 'kill', node = 2"]).is_empty());
+fn crash_without_acks_all_raises_question_only_on_leader() {
+    assert_eq!(open_questions("1", &["fault = 'kill', node = 1"]), ["unreplicated-records="]);
+    assert!(open_questions("1", &["fault = 'kill', node = 2"]).is_empty());
 }
 
 /// Runs these lines on one broker, with a topic `a` of two partitions.
@@ -50,7 +50,7 @@ fn run_on_one_broker(lines: &str) -> RunOutcome {
 }
 
 fn open_ids(outcome: &RunOutcome) -> Vec<&str> {
-    outcome.doubts.open.iter().map(|doubt| doubt.id.as_str()).collect()
+    outcome.questions.open.iter().map(|question| question.id.as_str()).collect()
 }
 
 #[test]

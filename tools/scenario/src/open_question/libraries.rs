@@ -1,6 +1,6 @@
 //! Pure. The known ways in which a client library does worse than its profile.
 
-use super::{Doubt, RunDoubts, RunFacts, Situation};
+use super::{OpenQuestion, RunFacts, RunQuestions, Situation};
 use crate::{Defaults, GroupWorkload, Library, ProduceWorkload, Scenario, Workload, fault::FaultKind};
 use client::producer::{ProducerOptions, SendOrder, UnreachableLeader};
 use history::outcomes::OutcomeName::{
@@ -17,22 +17,22 @@ const WRITE_DELAYS: &[OutcomeName] = &[WriteOutage, WriteLatency, EndToEndLatenc
 const FAILOVER_SPREAD: Duration = Duration::from_secs(3);
 
 impl Scenario {
-    pub(super) fn add_library_doubts(&self, run: &RunFacts, all: &mut RunDoubts) {
+    pub(super) fn add_library_questions(&self, run: &RunFacts, all: &mut RunQuestions) {
         if self.service().is_some() || run.has_real_clients {
             return;
         }
         for workload in &self.workloads {
-            let doubts = match workload {
-                Workload::Produce(producers) => producers.library_doubts(self, run),
-                Workload::Group(members) => members.library_doubts(self, run),
+            let questions = match workload {
+                Workload::Produce(producers) => producers.library_questions(self, run),
+                Workload::Group(members) => members.library_questions(self, run),
                 Workload::Consume(consumers) => {
-                    Vec::from_iter(self.doubt_about_codec(workload.library(), &consumers.topic))
+                    Vec::from_iter(self.question_about_codec(workload.library(), &consumers.topic))
                 }
                 _ => continue,
             };
-            for doubt in doubts {
-                let could_miss = self.could_miss(&doubt.outcomes, None, &run.outcomes);
-                all.add(doubt, could_miss, &self.accept);
+            for question in questions {
+                let could_miss = self.could_miss(&question.outcomes, None, &run.outcomes);
+                all.add(question, could_miss, &self.accept);
             }
         }
     }
@@ -50,8 +50,9 @@ impl Scenario {
         has_timed_out && further_ms > 0 && self.could_miss(WRITE_DELAYS, Some(further_ms), &run.outcomes)
     }
 
-    /// Returns a doubt if a reader of a topic gets batches that its library can decompress only with another package.
-    fn doubt_about_codec(&self, library: Library, name: &str) -> Option<Doubt> {
+    /// Returns an open question if a reader of a topic gets batches that its library can decompress only with another
+    /// package.
+    fn question_about_codec(&self, library: Library, name: &str) -> Option<OpenQuestion> {
         if !matches!(library, Library::KafkaJs | Library::KafkaPython | Library::KafkaPython2) {
             return None;
         }
@@ -66,7 +67,7 @@ impl Scenario {
             if matches!(codec, "snappy" | "lz4" | "zstd") && !is_installed {
                 let cause = format!("{library} reads {codec} only with a further package, and a run needs none");
                 let remedy = "check that the consumer has that codec, or compress with gzip";
-                return Some(Doubt::new("codec", cause, remedy).with_value(codec).about(&[Unread]));
+                return Some(OpenQuestion::new("codec", cause, remedy).with_value(codec).about(&[Unread]));
             }
         }
         None
@@ -74,18 +75,20 @@ impl Scenario {
 }
 
 impl ProduceWorkload {
-    fn library_doubts(&self, scenario: &Scenario, run: &RunFacts) -> Vec<Doubt> {
+    fn library_questions(&self, scenario: &Scenario, run: &RunFacts) -> Vec<OpenQuestion> {
         let library = self.settings.library();
         let options = self.options(scenario.cluster.defaults);
         let producer = options.producer();
-        let mut doubts = Vec::new();
+        let mut questions = Vec::new();
 
         let may_have_retried =
             run.faults.iter().any(|kind| !matches!(kind, FaultKind::ClientKill | FaultKind::ClientRestart));
         if library == Library::KafkaJs && producer.idempotent && !self.waits && may_have_retried {
             let cause = "KafkaJS gives a retry new sequence numbers if sends overlap, and a run does not";
             let remedy = "await each send, and write waits = true";
-            doubts.push(Doubt::new("overlapping-sends", cause, remedy).about(&[Lost, Duplicated, Reordered, Failed]));
+            questions.push(
+                OpenQuestion::new("overlapping-sends", cause, remedy).about(&[Lost, Duplicated, Reordered, Failed]),
+            );
         }
 
         // `recBuf.bumpRepeatedLoadErr`
@@ -93,18 +96,19 @@ impl ProduceWorkload {
         if library == Library::FranzGo && limits_retries && Situation::Leaderless.holds(scenario, run) {
             let cause = "franz-go uses up RecordRetries while a partition has no leader, and a run does not";
             let remedy = "limit sends with RecordDeliveryTimeout instead";
-            doubts.push(Doubt::new("retries-without-leader", cause, remedy).about(&[Failed]));
+            questions.push(OpenQuestion::new("retries-without-leader", cause, remedy).about(&[Failed]));
         }
 
         if library == Library::FranzGo && !self.waits && scenario.could_miss_behind_pipeline(&producer, run) {
             let cause = "franz-go stays with an isolated leader until each request in flight has timed out in turn";
-            doubts.push(Doubt::new("queued-timeouts", cause, "lower ProduceRequestTimeout").about(WRITE_DELAYS));
+            questions
+                .push(OpenQuestion::new("queued-timeouts", cause, "lower ProduceRequestTimeout").about(WRITE_DELAYS));
         }
 
         if has_nearly_given_up(&producer, run) {
             let cause = format!("the retries of {library} only just outlasted the failover, which can take longer");
             let remedy = format!("raise {}", options.key_name("retries"));
-            doubts.push(Doubt::new("few-retries", cause, remedy).about(&[Failed]));
+            questions.push(OpenQuestion::new("few-retries", cause, remedy).about(&[Failed]));
         }
 
         let sends_overlap = producer.in_flight_max > 1 && !self.waits;
@@ -113,25 +117,25 @@ impl ProduceWorkload {
         if may_reverse && has_only_duplicates && scenario.cluster.defaults == Defaults::Kafka {
             let cause = "Kafka can drop some of the requests that have timed out, whose retries then arrive in reverse";
             let remedy = format!("use idempotence, or {}=1", options.key_name("max.in.flight.requests.per.connection"));
-            doubts.push(Doubt::new("retry-order", cause, remedy).about(&[Reordered]));
+            questions.push(OpenQuestion::new("retry-order", cause, remedy).about(&[Reordered]));
         }
-        doubts
+        questions
     }
 }
 
 impl GroupWorkload {
-    fn library_doubts(&self, scenario: &Scenario, run: &RunFacts) -> Vec<Doubt> {
+    fn library_questions(&self, scenario: &Scenario, run: &RunFacts) -> Vec<OpenQuestion> {
         let library = self.settings.library();
         let options = self.options(scenario.cluster.defaults);
         let has_rebalanced = run.outcomes.rebalances > Some(0);
-        let mut doubts = Vec::new();
+        let mut questions = Vec::new();
 
         let fellows = scenario.group_workloads().filter(|other| other.group() == self.group());
         let moves_partitions = has_rebalanced && fellows.map(|fellow| fellow.clients).sum::<i32>() > 1;
         if options.is("rebalance.waits.for.handler", "false") && self.is_slow() && moves_partitions {
             let cause =
                 format!("{library} gives up partitions while its handler runs, and a run waits for the handler");
-            doubts.push(Doubt::new("rebalance-in-handler", cause, TEST_AS_SERVICE).about(&[Reprocessed]));
+            questions.push(OpenQuestion::new("rebalance-in-handler", cause, TEST_AS_SERVICE).about(&[Reprocessed]));
         }
 
         // A rebalance waits for the session of a member that has crashed, and for the handlers of the others.
@@ -139,14 +143,14 @@ impl GroupWorkload {
         if library == Library::Sarama && has_rebalanced && options.consumer().request_timeout < join_time {
             let cause = "Sarama gives up a JoinGroup request after Net.ReadTimeout, and a run waits for the rebalance";
             let remedy = "raise Net.ReadTimeout above the session timeout and the time of the handler";
-            doubts.push(Doubt::new("join-timeout", cause, remedy).about(REJOIN));
+            questions.push(OpenQuestion::new("join-timeout", cause, remedy).about(REJOIN));
         }
 
         let needs_coordinator = matches!(library, Library::Sarama | Library::KafkaJs | Library::KafkaGo);
         if needs_coordinator && Situation::CoordinatorFailure.holds(scenario, run) {
             let cause =
                 format!("{library} can leave its group if the coordinator fails, and a run keeps the membership");
-            doubts.push(Doubt::new("coordinator-failover", cause, TEST_AS_SERVICE).about(REJOIN));
+            questions.push(OpenQuestion::new("coordinator-failover", cause, TEST_AS_SERVICE).about(REJOIN));
         }
 
         let has_crashed = self.is_slow() && Situation::BusyMemberCrash.holds(scenario, run);
@@ -157,16 +161,16 @@ impl GroupWorkload {
                  skips it"
             );
             let remedy = format!("write {}", options.assignment("commit.on.delivery", "false"));
-            doubts.push(Doubt::new("early-commit", cause, remedy).about(&[Skipped]));
+            questions.push(OpenQuestion::new("early-commit", cause, remedy).about(&[Skipped]));
         }
 
         if options.is("partitions.watch", "false") && scenario.grows(&self.topic) {
             let cause = format!("{library} reads new partitions only after its next rebalance, and a run starts one");
             let remedy = format!("write {}", options.assignment("partitions.watch", "true"));
             let outcomes = [Unread, ReadOutage, EndToEndLatency, Lag];
-            doubts.push(Doubt::new("new-partitions", cause, remedy).about(&outcomes));
+            questions.push(OpenQuestion::new("new-partitions", cause, remedy).about(&outcomes));
         }
-        doubts.extend(scenario.doubt_about_codec(library, &self.topic));
+        questions.extend(scenario.question_about_codec(library, &self.topic));
 
         // A read outage starts only once a record is acknowledged, so a producer that is equally late hides it.
         let may_be_hidden = scenario.could_miss(&[ReadOutage], run.outcomes.write_outage_ms, &run.outcomes);
@@ -175,11 +179,12 @@ impl GroupWorkload {
         if backs_off_long && run.faults.contains(&FaultKind::Kill) && may_be_hidden {
             let cause =
                 "kafka-python's consumer looks for a new leader at random times, and can be later than in this run";
-            doubts.push(
-                Doubt::new("reconnect-backoff", cause, "write reconnect_backoff_max_ms=1000").about(&[ReadOutage]),
+            questions.push(
+                OpenQuestion::new("reconnect-backoff", cause, "write reconnect_backoff_max_ms=1000")
+                    .about(&[ReadOutage]),
             );
         }
-        doubts
+        questions
     }
 }
 
@@ -206,8 +211,8 @@ mod tests {
     use super::*;
     use history::outcomes::Outcomes;
 
-    /// Returns the ids of the doubts about a run with a rebalance, a duplicate and a write outage of 8 s.
-    fn doubts(workload: &str, fault: FaultKind, observed: &[Situation]) -> String {
+    /// Returns the ids of the open questions about a run with a rebalance, a duplicate and a write outage of 8 s.
+    fn questions(workload: &str, fault: FaultKind, observed: &[Situation]) -> String {
         let text = format!(
             "title = 't'\nduration = '30s'\nexpect = {{ read_outage = '5s', write_outage = '15s' }}\ntopic = [{{ name = 'a' }}]\n\
              workload = [{{ kind = 'produce', topic = 'a' }}, {{ kind = 'group', topic = 'a' }}, {{ topic = 'a', {workload} }}]"
@@ -226,50 +231,50 @@ mod tests {
             ..RunFacts::default()
         };
 
-        let mut found = RunDoubts::default();
-        Scenario::parse(&text).unwrap().add_library_doubts(&run, &mut found);
-        Vec::from_iter(found.open.into_iter().chain(found.minor).map(|doubt| doubt.id)).join(" ")
+        let mut found = RunQuestions::default();
+        Scenario::parse(&text).unwrap().add_library_questions(&run, &mut found);
+        Vec::from_iter(found.open.into_iter().chain(found.minor).map(|question| question.id)).join(" ")
     }
 
     #[test]
-    fn producer_raises_doubt_only_if_run_reaches_its_retries() {
+    fn producer_raises_question_only_if_run_reaches_its_retries() {
         let idempotent = "kind = 'produce', library = 'kafkajs', properties.idempotent = true";
-        assert_eq!(doubts(idempotent, FaultKind::ClientCut, &[]), "overlapping-sends");
-        assert_eq!(doubts(idempotent, FaultKind::ClientKill, &[]), "");
+        assert_eq!(questions(idempotent, FaultKind::ClientCut, &[]), "overlapping-sends");
+        assert_eq!(questions(idempotent, FaultKind::ClientKill, &[]), "");
 
         let limited = "kind = 'produce', library = 'franz-go', properties.RecordRetries = 3";
-        assert_eq!(doubts(limited, FaultKind::Kill, &[Situation::Leaderless]), "retries-without-leader");
-        assert_eq!(doubts(limited, FaultKind::Kill, &[]), "");
+        assert_eq!(questions(limited, FaultKind::Kill, &[Situation::Leaderless]), "retries-without-leader");
+        assert_eq!(questions(limited, FaultKind::Kill, &[]), "");
     }
 
     #[test]
-    fn isolation_raises_doubt_unless_five_timeouts_of_franz_go_fit_the_limit() {
+    fn isolation_raises_question_unless_five_timeouts_of_franz_go_fit_the_limit() {
         let producer = "kind = 'produce', library = 'franz-go', properties.ProduceRequestTimeout";
-        assert_eq!(doubts(&format!("{producer} = '4s'"), FaultKind::Isolate, &[]), "queued-timeouts");
-        assert_eq!(doubts(&format!("{producer} = '3s'"), FaultKind::Isolate, &[]), "");
+        assert_eq!(questions(&format!("{producer} = '4s'"), FaultKind::Isolate, &[]), "queued-timeouts");
+        assert_eq!(questions(&format!("{producer} = '3s'"), FaultKind::Isolate, &[]), "");
     }
 
     #[test]
-    fn lucky_timing_raises_doubt_unless_a_setting_leaves_room() {
+    fn lucky_timing_raises_question_unless_a_setting_leaves_room() {
         for (workload, id, cure) in [
             ("kind = 'produce', library = 'kafkajs'", "few-retries", "retry.retries = 6"),
             ("kind = 'produce', library = 'java 2'", "retry-order", "max.in.flight.requests.per.connection = 1"),
             ("kind = 'group', library = 'kafka-python'", "reconnect-backoff", "reconnect_backoff_max_ms = 1000"),
         ] {
-            assert_eq!(doubts(workload, FaultKind::Kill, &[]), id);
-            assert_eq!(doubts(&format!("{workload}, properties.{cure}"), FaultKind::Kill, &[]), "");
+            assert_eq!(questions(workload, FaultKind::Kill, &[]), id);
+            assert_eq!(questions(&format!("{workload}, properties.{cure}"), FaultKind::Kill, &[]), "");
         }
     }
 
     #[test]
-    fn failure_of_broker_raises_doubt_only_if_it_is_the_coordinator() {
+    fn failure_of_broker_raises_question_only_if_it_is_the_coordinator() {
         let group = "kind = 'group', library = 'sarama'";
-        assert_eq!(doubts(group, FaultKind::Kill, &[Situation::CoordinatorFailure]), "coordinator-failover");
-        assert_eq!(doubts(group, FaultKind::Kill, &[]), "");
+        assert_eq!(questions(group, FaultKind::Kill, &[Situation::CoordinatorFailure]), "coordinator-failover");
+        assert_eq!(questions(group, FaultKind::Kill, &[]), "");
     }
 
     #[test]
-    fn rebalance_raises_doubt_if_library_does_not_wait_for_slow_handler() {
+    fn rebalance_raises_question_if_library_does_not_wait_for_slow_handler() {
         for (keys, expected) in [
             ("library = 'sarama'", "join-timeout"),
             ("library = 'sarama', properties.Net.ReadTimeout = '1m'", ""),
@@ -277,7 +282,7 @@ mod tests {
             ("library = 'franz-go', properties.BlockRebalanceOnPoll = true", ""),
         ] {
             let group = format!("kind = 'group', clients = 2, processing_time = '40s', {keys}");
-            assert_eq!(doubts(&group, FaultKind::ClientKill, &[]), expected);
+            assert_eq!(questions(&group, FaultKind::ClientKill, &[]), expected);
         }
     }
 }

@@ -1,21 +1,21 @@
 //! Pure. The reasons why Kafka might do worse than a run did. A run that meets its expectations is `ok` only if no such
-//! doubt concerns one of them, and otherwise `INCONCLUSIVE`. Output, files and guides call a doubt an *open question*,
-//! and a waiver an *accepted* one.
+//! *open question* concerns one of them, and otherwise `INCONCLUSIVE`. A question that the user has waived is no longer
+//! open: output, files and guides call it *accepted*.
 //!
 //! | Source | Example | Decided in |
 //! |---|---|---|
-//! | An input that a run drops | `log.dir.failure.timeout.ms` | `doubt/inputs.rs` and `doubt/server_keys.rs` |
-//! | An input that a run replaces | The library of a client's file | `doubt/inputs.rs` |
-//! | A client that may not get through | Java 4 with Kafka 2.0 | `doubt/connection.rs` |
+//! | An input that a run drops | `log.dir.failure.timeout.ms` | `inputs` and `server_keys` |
+//! | An input that a run replaces | The library of a client's file | `inputs` |
+//! | A client that may not get through | Java 4 with Kafka 2.0 | `connection` |
 //! | A fault that touched nothing | A DNS failure while no node looks up a name | `sim/src/world/witness.rs` |
-//! | A limit of a client profile | A rebalance while a handler runs | `doubt/libraries.rs` |
-//! | A deletion that was not due | A group that is down for longer than `retention.ms` | `doubt/retention.rs` |
-//! | A guarantee that held by luck | No duplicate without idempotence | `doubt/luck.rs` |
+//! | A limit of a client profile | A rebalance while a handler runs | `libraries` |
+//! | A deletion that was not due | A group that is down for longer than `retention.ms` | `retention` |
+//! | A guarantee that held by luck | No duplicate without idempotence | `luck` |
 //! | A trend that the end cut short | A lag that grows | `sim/src/run/trends.rs` |
 //! | A behaviour in which gregor is kinder | A full disk, or ZooKeeper | [`crate::differences`] |
 //!
-//! Doubts must be rare, or users learn to waive them unread. So each names the outcomes that it could worsen, and the
-//! [`Situation`] without which it cannot.
+//! Open questions must be rare, or users learn to waive them unread. So each names the outcomes that it could worsen,
+//! and the [`Situation`] without which it cannot.
 
 mod connection;
 mod inputs;
@@ -52,7 +52,7 @@ const OUTAGE_MIN_MS: u64 = 100;
 /// A reason why Kafka might do worse than a run did. It displays as one line, with the cause and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table that gregor has written")]
-pub struct Doubt {
+pub struct OpenQuestion {
     /// The name by which a [`Waiver`] refers to it: a property, or a word such as `full-disk`.
     pub id: String,
     /// What a waiver must repeat, such as the value of the property. It may be empty, and is never a secret.
@@ -70,13 +70,13 @@ pub struct Doubt {
     pub line: Option<usize>,
     /// The outcomes that could be worse on Kafka.
     pub outcomes: Vec<OutcomeName>,
-    /// What a run must reach for the doubt to concern it.
+    /// What a run must reach for the question to concern it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub when: Situation,
 }
 
-impl Doubt {
-    /// Returns a doubt about every outcome of every run.
+impl OpenQuestion {
+    /// Returns an open question about every outcome of every run.
     pub fn new(id: impl Into<String>, cause: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
             id: id.into(),
@@ -96,7 +96,7 @@ impl Doubt {
         Self { value: value.into(), ..self }
     }
 
-    /// Limits the doubt to these outcomes.
+    /// Limits the question to these outcomes.
     #[must_use]
     pub fn about(self, outcomes: &[OutcomeName]) -> Self {
         Self { outcomes: outcomes.into(), ..self }
@@ -108,7 +108,7 @@ impl Doubt {
         Self { file: Some(file.into()), line, ..self }
     }
 
-    /// Returns the element of `accept` that waives the doubt, once the user has filled in the reason.
+    /// Returns the element of `accept` that waives the question, once the user has filled in the reason.
     pub fn waiver(&self) -> String {
         let quoted = |text: &str| toml::Value::from(text).to_string();
         let value = if self.value.is_empty() { String::new() } else { format!(", value = {}", quoted(&self.value)) };
@@ -116,7 +116,7 @@ impl Doubt {
     }
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for OpenQuestion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.file, self.line) {
             (Some(file), Some(line)) => write!(f, "{file}:{line}: ")?,
@@ -141,9 +141,9 @@ pub struct Waiver {
 }
 
 impl Waiver {
-    /// Returns whether the doubt has this id and this value.
-    pub fn covers(&self, doubt: &Doubt) -> bool {
-        self.id == doubt.id && self.value == doubt.value
+    /// Returns whether the question has this id and this value.
+    pub fn covers(&self, question: &OpenQuestion) -> bool {
+        self.id == question.id && self.value == question.value
     }
 
     pub(crate) fn check(&self) -> Result<(), InvalidValue> {
@@ -164,24 +164,24 @@ pub struct Caveat {
     pub is_about_model: bool,
 }
 
-/// The doubts that concern one run.
+/// The questions that concern one run: open, minor or accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RunDoubts {
+pub struct RunQuestions {
     /// Those that could make Kafka miss an expectation. With any of them, a run is not `ok`.
-    pub open: Vec<Doubt>,
+    pub open: Vec<OpenQuestion>,
     /// Those that could not, because the scenario puts no limit on their outcomes, or one with enough room.
-    pub minor: Vec<Doubt>,
-    /// The waivers that have removed a doubt.
+    pub minor: Vec<OpenQuestion>,
+    /// The waivers that have closed a question.
     pub accepted: Vec<Waiver>,
 }
 
-impl RunDoubts {
-    /// Returns a caveat for each minor doubt and each waiver.
+impl RunQuestions {
+    /// Returns a caveat for each minor question and each waiver.
     pub fn notes(&self) -> Vec<Caveat> {
         let mut notes = Vec::new();
-        for doubt in &self.minor {
-            let sentence = format!("Note: {}.", doubt.cause);
-            notes.push(Caveat { sentence, is_about_model: differences::has_raised(doubt) });
+        for question in &self.minor {
+            let sentence = format!("Note: {}.", question.cause);
+            notes.push(Caveat { sentence, is_about_model: differences::has_raised(question) });
         }
         for Waiver { id, value, reason } in &self.accepted {
             let subject = if value.is_empty() { id.clone() } else { format!("{id}={value}") };
@@ -191,52 +191,52 @@ impl RunDoubts {
         notes
     }
 
-    /// Returns the line of a scenario file that waives the open doubts.
+    /// Returns the line of a scenario file that waives the open questions.
     pub fn waivers(&self) -> String {
-        let mut waivers: Vec<String> = self.open.iter().map(Doubt::waiver).collect();
+        let mut waivers: Vec<String> = self.open.iter().map(OpenQuestion::waiver).collect();
         waivers.dedup();
         format!("accept = [{}]", waivers.join(", "))
     }
 
-    /// Files a doubt as accepted, open or minor.
-    pub(crate) fn add(&mut self, doubt: Doubt, could_miss: bool, waivers: &[Waiver]) {
-        if let Some(waiver) = waivers.iter().find(|waiver| waiver.covers(&doubt)) {
+    /// Files a question as accepted, open or minor.
+    pub(crate) fn add(&mut self, question: OpenQuestion, could_miss: bool, waivers: &[Waiver]) {
+        if let Some(waiver) = waivers.iter().find(|waiver| waiver.covers(&question)) {
             if !self.accepted.contains(waiver) {
                 self.accepted.push(waiver.clone());
             }
             return;
         }
         let list = if could_miss { &mut self.open } else { &mut self.minor };
-        if !list.contains(&doubt) {
-            list.push(doubt);
+        if !list.contains(&question) {
+            list.push(question);
         }
     }
 }
 
 impl Scenario {
-    /// Returns the doubts that concern a run of this scenario.
-    pub fn doubts_about(&self, run: &RunFacts) -> RunDoubts {
-        let mut doubts = RunDoubts::default();
-        let of_inputs = self.input_doubts().into_iter().filter(|doubt| doubt.when.holds(self, run));
-        let of_timing = self.luck_doubts(run).into_iter().chain(run.trends.iter().cloned());
-        for doubt in of_inputs.chain(self.idle_faults(run)).chain(self.retention_doubts(run)).chain(of_timing) {
-            let could_miss = self.could_miss(&doubt.outcomes, None, &run.outcomes);
-            doubts.add(doubt, could_miss, &self.accept);
+    /// Returns the questions that concern a run of this scenario.
+    pub fn questions_about(&self, run: &RunFacts) -> RunQuestions {
+        let mut questions = RunQuestions::default();
+        let of_inputs = self.input_questions().into_iter().filter(|question| question.when.holds(self, run));
+        let of_timing = self.luck_questions(run).into_iter().chain(run.trends.iter().cloned());
+        for question in of_inputs.chain(self.idle_faults(run)).chain(self.retention_questions(run)).chain(of_timing) {
+            let could_miss = self.could_miss(&question.outcomes, None, &run.outcomes);
+            questions.add(question, could_miss, &self.accept);
         }
-        self.add_differences(run, &mut doubts);
-        self.add_library_doubts(run, &mut doubts);
+        self.add_differences(run, &mut questions);
+        self.add_library_questions(run, &mut questions);
 
         // A run with a service judges that service, and predicts nothing about a cluster.
         if self.service().is_some() {
-            doubts.minor.append(&mut doubts.open);
+            questions.minor.append(&mut questions.open);
         }
-        doubts
+        questions
     }
 
-    /// Returns what a reader of the result should know besides the open doubts.
-    pub fn caveats(&self, run: &RunFacts, doubts: &RunDoubts) -> Vec<Caveat> {
+    /// Returns what a reader of the result should know besides the open questions.
+    pub fn caveats(&self, run: &RunFacts, questions: &RunQuestions) -> Vec<Caveat> {
         let mut caveats = self.difference_notes(run);
-        caveats.extend(doubts.notes());
+        caveats.extend(questions.notes());
         for name in [WriteOutage, ReadOutage] {
             if self.is_close_to_limit(name, &run.outcomes) {
                 let tolerance = format!("{TOLERANCE_PERCENT} % or {} s", TOLERANCE_MS / 1_000);
@@ -283,18 +283,18 @@ impl Scenario {
         })
     }
 
-    /// Returns a doubt for each step whose fault has touched nothing, unless the step need not happen at all.
-    fn idle_faults(&self, run: &RunFacts) -> Vec<Doubt> {
-        let mut doubts = Vec::new();
+    /// Returns an open question for each step whose fault has touched nothing, unless the step need not happen at all.
+    fn idle_faults(&self, run: &RunFacts) -> Vec<OpenQuestion> {
+        let mut questions = Vec::new();
         for (index, reason) in &run.idle_steps {
             let step = &self.timeline[*index];
             if !step.optional {
                 let cause = format!("step {} ({step}) touched nothing, because {reason}", index + 1);
                 let remedy = "change its target or its time, or write optional = true in it if avoiding the fault is what you test";
-                doubts.push(Doubt::new("idle-fault", cause, remedy).with_value(step.to_string()));
+                questions.push(OpenQuestion::new("idle-fault", cause, remedy).with_value(step.to_string()));
             }
         }
-        doubts
+        questions
     }
 }
 

@@ -1,7 +1,7 @@
 //! Pure. The reasons why a real client may not get through to its brokers at all. In a run it always does, because both
 //! sides have the run's addresses and the latest protocol.
 
-use super::Doubt;
+use super::OpenQuestion;
 use crate::{
     KafkaVersion, Library, Scenario, Workload,
     properties::{KeyUse, PropertyOwner},
@@ -11,9 +11,9 @@ use crate::{
 const BASELINE: KafkaVersion = KafkaVersion::new(2, 1);
 
 impl Scenario {
-    /// Returns a doubt if a client is set to a protocol that the brokers have dropped, such as `sarama.V1_0_0_0` or
-    /// `(0, 10)`.
-    pub(super) fn doubt_about_protocol(&self, name: &str, value: &str) -> Option<Doubt> {
+    /// Returns an open question if a client is set to a protocol that the brokers have dropped, such as
+    /// `sarama.V1_0_0_0` or `(0, 10)`.
+    pub(super) fn question_about_protocol(&self, name: &str, value: &str) -> Option<OpenQuestion> {
         let mut numbers =
             value.split(|letter: char| !letter.is_ascii_digit()).filter_map(|part| part.parse::<u8>().ok());
         let protocol = KafkaVersion::new(numbers.next()?, numbers.next().unwrap_or(0));
@@ -22,30 +22,31 @@ impl Scenario {
         }
 
         let cause = format!("{name}={value} selects a protocol before {BASELINE}, which Kafka 4 can refuse (KIP-896)");
-        Some(Doubt::new(name, cause, "raise it, or name the version of your brokers").with_value(value))
+        Some(OpenQuestion::new(name, cause, "raise it, or name the version of your brokers").with_value(value))
     }
 
-    /// Returns a doubt if a server's file advertises only addresses that no other machine can reach.
+    /// Returns an open question if a server's file advertises only addresses that no other machine can reach.
     ///
     /// Kafka's sample files do so too, so this is only a note. But if a run uses none of the servers' properties, the
     /// addresses are all that the scenario can be asking about.
-    pub(crate) fn doubt_about_address(&self, name: &str, value: &str) -> Option<Doubt> {
+    pub(crate) fn question_about_address(&self, name: &str, value: &str) -> Option<OpenQuestion> {
         if !matches!(name, "advertised.listeners" | "advertised.host.name") || !value.split(',').all(is_local) {
             return None;
         }
 
         let cause = format!("no other machine or container can reach {name}={value}, and a run has its own addresses");
-        let doubt = Doubt::new(name, cause, "advertise an address that your clients can reach").with_value(value);
+        let question =
+            OpenQuestion::new(name, cause, "advertise an address that your clients can reach").with_value(value);
         let names = self.cluster.property_names();
         let has_other_subject = names.iter().any(|key| PropertyOwner::Server.classify(key) == KeyUse::Used);
-        Some(if has_other_subject { doubt.about(&[]) } else { doubt })
+        Some(if has_other_subject { question.about(&[]) } else { question })
     }
 }
 
 impl Workload {
-    /// Returns a doubt if the workload needs later brokers than the cluster has. It is no error, because the version
-    /// may come from `inter.broker.protocol.version`, and the library may be only the default.
-    pub(super) fn doubt_about_old_brokers(&self, scenario: &Scenario) -> Option<Doubt> {
+    /// Returns an open question if the workload needs later brokers than the cluster has. It is no error, because the
+    /// version may come from `inter.broker.protocol.version`, and the library may be only the default.
+    pub(super) fn question_about_old_brokers(&self, scenario: &Scenario) -> Option<OpenQuestion> {
         let produces = self.kind().produces();
         if !produces && !self.kind().consumes() {
             return None;
@@ -69,7 +70,7 @@ impl Workload {
             if is_needed && version < since {
                 let cause = format!("{feature} needs Kafka {since}, and does not work with brokers of {version}");
                 let remedy = format!("{remedy}, or upgrade the brokers");
-                return Some(Doubt::new("old-brokers", cause, remedy).with_value(feature));
+                return Some(OpenQuestion::new("old-brokers", cause, remedy).with_value(feature));
             }
         }
         None

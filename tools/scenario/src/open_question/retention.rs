@@ -3,7 +3,7 @@
 //! Kafka deletes only at periodic checks, and only whole segments. The logs and timers of a run are new, so it often ends
 //! before the first deletion. On a cluster that has been running for long, one can be due at any time.
 
-use super::{Doubt, RunFacts};
+use super::{OpenQuestion, RunFacts};
 use crate::{
     AdminOperation, Defaults, GroupWorkload, Scenario, Workload,
     fault::{FaultKind, TargetKind},
@@ -18,26 +18,26 @@ const DELETE_SOONER: &str = "raise it, or lower log.retention.check.interval.ms 
 const COMPACT_SOONER: &str = "raise it, or lower log.cleaner.backoff.ms and segment.ms to see the loss";
 
 impl Scenario {
-    /// Returns a doubt for each limit that a reader has exceeded without harm.
-    pub(super) fn retention_doubts(&self, run: &RunFacts) -> Vec<Doubt> {
-        let mut doubts = Vec::new();
+    /// Returns an open question for each limit that a reader has exceeded without harm.
+    pub(super) fn retention_questions(&self, run: &RunFacts) -> Vec<OpenQuestion> {
+        let mut questions = Vec::new();
         if self.cluster.defaults == Defaults::Short || self.generated.is_some() {
-            return doubts;
+            return questions;
         }
         for reader in self.workloads.iter().filter(|workload| workload.kind().consumes()) {
             if run.outcomes.expired == Some(0) {
-                doubts.extend(self.doubt_about_records(reader.topic(), run));
+                questions.extend(self.question_about_records(reader.topic(), run));
             }
             if let Workload::Group(members) = reader
                 && run.faults.iter().any(|kind| kind.target() == TargetKind::Client)
             {
-                doubts.extend(members.doubt_about_offsets(self, run));
+                questions.extend(members.question_about_offsets(self, run));
             }
         }
-        doubts
+        questions
     }
 
-    fn doubt_about_records(&self, name: &str, run: &RunFacts) -> Option<Doubt> {
+    fn question_about_records(&self, name: &str, run: &RunFacts) -> Option<OpenQuestion> {
         let index = self.topics.iter().position(|topic| topic.name == name)?;
         let topic = &self.topics[index];
         let writers = self.workloads.iter().filter(|workload| workload.topic() == name);
@@ -56,7 +56,7 @@ impl Scenario {
                 let cause = format!(
                     "a reader was further behind than {config}={limit} of {name}, but no deletion was due then"
                 );
-                return Some(Doubt::new(config, cause, remedy).with_value(limit.to_string()).about(&[Expired]));
+                return Some(OpenQuestion::new(config, cause, remedy).with_value(limit.to_string()).about(&[Expired]));
             }
         }
         None
@@ -77,7 +77,7 @@ impl Scenario {
 }
 
 impl GroupWorkload {
-    fn doubt_about_offsets(&self, scenario: &Scenario, run: &RunFacts) -> Option<Doubt> {
+    fn question_about_offsets(&self, scenario: &Scenario, run: &RunFacts) -> Option<OpenQuestion> {
         const RETENTION: &str = "offsets.retention.minutes";
         const INTERVAL: &str = "offsets.retention.check.interval.ms";
         let number = |key: &str| scenario.values_of(&format!("server.{key}")).first()?.trim().parse::<u64>().ok();
@@ -102,6 +102,6 @@ impl GroupWorkload {
         };
         let cause = format!("a group was away for longer than {RETENTION}={minutes}, but no check was due then");
         let remedy = format!("raise it, or lower {INTERVAL} to see the loss");
-        Some(Doubt::new(RETENTION, cause, remedy).with_value(minutes.to_string()).about(&[outcome]))
+        Some(OpenQuestion::new(RETENTION, cause, remedy).with_value(minutes.to_string()).about(&[outcome]))
     }
 }

@@ -1,6 +1,6 @@
 //! Pure. The inputs that a run drops, replaces or assumes.
 
-use super::{AVAILABILITY, Doubt, SPEED, Situation, server_keys};
+use super::{AVAILABILITY, OpenQuestion, SPEED, Situation, server_keys};
 use crate::{ClientKeyClass, Defaults, Library, Scenario, properties::PropertyOwner};
 use collections::SortedSet;
 use metadata::config::broker_keys;
@@ -20,27 +20,27 @@ const HARMLESS_PLUGINS: [&str; 5] = [
     "org.apache.kafka.clients.producer.internals.DefaultPartitioner",
 ];
 
-impl Doubt {
-    /// Returns the doubt about a client's file that does not say which library reads it. Its keys cannot show that:
+impl OpenQuestion {
+    /// Returns the question about a client's file that does not say which library reads it. Its keys cannot show that:
     /// libraries with the same keys have other defaults, and retry and commit differently.
     pub fn unnamed_library(file: &str) -> Self {
         let cause = "the file names no client library, so the run took Java's";
         Self::new("library", cause, "write library = \"java\", or yours, beside 'config'").at(file, None)
     }
 
-    /// Returns the doubt about a property whose value a run does not use.
+    /// Returns the question about a property whose value a run does not use.
     pub(crate) fn unmodelled(name: &str, value: &str) -> Self {
         let cause = format!("a run does not model {name}={value}");
         Self::new(name, cause, "remove it, or test it on a real cluster").with_value(value)
     }
 }
 
-fn doubt_about_client(library: Library, name: &str, value: &str) -> Option<Doubt> {
+fn question_about_client(library: Library, name: &str, value: &str) -> Option<OpenQuestion> {
     if BOOTSTRAP_KEYS.contains(&name) && !value.contains(',') {
         let cause = "a client has one bootstrap address, but the run gave it those of all brokers";
         let remedy = "write bootstrap = [1] in its workload, or all brokers if the address is a load balancer's";
-        let doubt = Doubt::new(SINGLE_BOOTSTRAP, cause, remedy).about(AVAILABILITY);
-        return Some(Doubt { when: Situation::ClientStartsDuringFault, ..doubt });
+        let question = OpenQuestion::new(SINGLE_BOOTSTRAP, cause, remedy).about(AVAILABILITY);
+        return Some(OpenQuestion { when: Situation::ClientStartsDuringFault, ..question });
     }
 
     let is_harmless = |class: &str| HARMLESS_PLUGINS.iter().any(|start| class.trim().starts_with(start));
@@ -51,41 +51,48 @@ fn doubt_about_client(library: Library, name: &str, value: &str) -> Option<Doubt
         ClientKeyClass::Unmodelled { outcomes, .. } => outcomes,
         ClientKeyClass::Capacity => SPEED,
     };
-    Some(Doubt::unmodelled(name, value).about(outcomes))
+    Some(OpenQuestion::unmodelled(name, value).about(outcomes))
 }
 
 impl Scenario {
-    /// Returns the doubts about the inputs, whether or not a run reaches them.
-    pub(super) fn input_doubts(&self) -> Vec<Doubt> {
-        let mut doubts = self.doubts.clone();
-        doubts.extend(self.workloads.iter().filter_map(|workload| workload.doubt_about_old_brokers(self)));
+    /// Returns the open questions about the inputs, whether or not a run reaches them.
+    pub(super) fn input_questions(&self) -> Vec<OpenQuestion> {
+        let mut questions = self.open_questions.clone();
+        questions.extend(self.workloads.iter().filter_map(|workload| workload.question_about_old_brokers(self)));
         for workload in &self.workloads {
             let Some(file) = workload.settings().copied_from.as_ref().map(|copied| &copied.path) else { continue };
             if !workload.settings().bootstrap.is_empty() {
-                doubts.retain(|doubt| doubt.id != SINGLE_BOOTSTRAP || doubt.file.as_ref() != Some(file));
+                questions.retain(|question| question.id != SINGLE_BOOTSTRAP || question.file.as_ref() != Some(file));
             }
             if workload.settings().library.is_none() {
-                doubts.push(Doubt::unnamed_library(file));
+                questions.push(OpenQuestion::unnamed_library(file));
             }
         }
-        doubts
+        questions
     }
 
-    /// Returns the doubt that remains if a run drops this property, unless it cannot make an outcome worse.
-    pub(crate) fn doubt_about_property(&self, owner: PropertyOwner, name: &str, value: &str) -> Option<Doubt> {
+    /// Returns the question that remains if a run drops this property, unless it cannot make an outcome worse.
+    pub(crate) fn question_about_property(
+        &self,
+        owner: PropertyOwner,
+        name: &str,
+        value: &str,
+    ) -> Option<OpenQuestion> {
         match owner {
-            PropertyOwner::Client(_) if PROTOCOL_KEYS.contains(&name) => self.doubt_about_protocol(name, value.trim()),
-            PropertyOwner::Client(keys) => doubt_about_client(keys.library.unwrap_or_default(), name, value.trim()),
+            PropertyOwner::Client(_) if PROTOCOL_KEYS.contains(&name) => {
+                self.question_about_protocol(name, value.trim())
+            }
+            PropertyOwner::Client(keys) => question_about_client(keys.library.unwrap_or_default(), name, value.trim()),
             // A real node of gregor ignores the same keys.
             _ if self.cluster.defaults != Defaults::Kafka => None,
-            _ => server_keys::doubt(name, value.trim()),
+            _ => server_keys::question(name, value.trim()),
         }
     }
 
-    /// Keeps a doubt about an input for the runs of this scenario, and of its copies.
-    pub(crate) fn add_doubt(&mut self, doubt: Doubt) {
-        if !self.doubts.contains(&doubt) {
-            self.doubts.push(doubt);
+    /// Keeps an open question about an input for the runs of this scenario, and of its copies.
+    pub(crate) fn add_question(&mut self, question: OpenQuestion) {
+        if !self.open_questions.contains(&question) {
+            self.open_questions.push(question);
         }
     }
 

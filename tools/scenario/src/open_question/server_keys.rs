@@ -4,7 +4,7 @@
 //! run with Kafka's default, is an address or a credential, or is in a table here.
 
 use super::{
-    AVAILABILITY, Doubt, SPEED,
+    AVAILABILITY, OpenQuestion, SPEED,
     Situation::{
         self, Always, CleanShutdown, ConsumerProtocol, DiskFailure, NoEligibleReplica, NodeFailure, ShareGroup,
         ShiftedTimestamps, TransactionTimedOut,
@@ -80,7 +80,7 @@ const INERT: &[&str] = &[
     "streams.assignor.name",
     "transaction.two.phase.commit.enable",
     "unstable.*",
-    // The plug-ins and the tuning of tiered storage. A tiered topic has a doubt of its own.
+    // The plug-ins and the tuning of tiered storage. A tiered topic has an open question of its own.
     "remote.fetch.*",
     "remote.list.*",
     "remote.log.index.*",
@@ -130,7 +130,7 @@ enum Harm {
 struct UnmodelledKeys {
     when: Situation,
     outcomes: &'static [OutcomeName],
-    /// Each name, with the values that raise a doubt and Kafka's default.
+    /// Each name, with the values that raise an open question and Kafka's default.
     keys: &'static [(&'static str, Harm, &'static str)],
 }
 
@@ -286,11 +286,11 @@ pub fn can_only_slow_down(name: &str) -> bool {
     is_inert(name) || of_speed.flat_map(|group| group.keys).any(|(key, ..)| *key == name)
 }
 
-/// Returns the doubt about a property that a run drops, unless Kafka does no worse with it than without.
-pub(super) fn doubt(name: &str, value: &str) -> Option<Doubt> {
+/// Returns the question about a property that a run drops, unless Kafka does no worse with it than without.
+pub(super) fn question(name: &str, value: &str) -> Option<OpenQuestion> {
     for UnmodelledKeys { when, outcomes, keys } in UNMODELLED {
         if keys.iter().any(|(key, harm, default)| *key == name && harm.applies(value, default)) {
-            return Some(Doubt { when: *when, ..Doubt::unmodelled(name, value).about(outcomes) });
+            return Some(OpenQuestion { when: *when, ..OpenQuestion::unmodelled(name, value).about(outcomes) });
         }
     }
     if !is_of_vendor(name) || is_inert(name) || ["", "false"].contains(&value) {
@@ -298,10 +298,10 @@ pub(super) fn doubt(name: &str, value: &str) -> Option<Doubt> {
     }
 
     let cause = format!("{name} is not a key of Apache Kafka, which is what a run models");
-    let doubt = Doubt::new(name, cause, "remove it, or test it on a real cluster");
+    let question = OpenQuestion::new(name, cause, "remove it, or test it on a real cluster");
     // The text of an unknown key may be a credential.
     let is_harmless = value == "true" || value.parse::<i16>().is_ok();
-    Some(if is_harmless { doubt.with_value(value) } else { doubt })
+    Some(if is_harmless { question.with_value(value) } else { question })
 }
 
 /// Returns the rows of the table of keys in `docs/differences.md`.
@@ -371,13 +371,13 @@ mod tests {
     }
 
     #[test]
-    fn table_has_defaults_of_kafka_and_no_default_raises_a_doubt() {
+    fn table_has_defaults_of_kafka_and_no_default_raises_a_question() {
         let all = definitions();
         for (name, _, default) in UNMODELLED.iter().flat_map(|group| group.keys) {
             assert!(all.iter().any(|key| key.name == *name && key.default == *default), "{name}={default}");
         }
         for key in all {
-            assert_eq!(doubt(key.name, key.default), None, "{key:?}");
+            assert_eq!(question(key.name, key.default), None, "{key:?}");
         }
     }
 

@@ -1,6 +1,6 @@
-//! Pure. What a run has reached, as far as a doubt depends on it.
+//! Pure. What a run has reached, as far as an open question depends on it.
 
-use super::Doubt;
+use super::OpenQuestion;
 use crate::{
     AdminOperation, Scenario,
     fault::{ClockEffect, DiskEffect, FaultKind, ProcessEffect, TargetKind},
@@ -25,8 +25,8 @@ pub struct RunFacts {
     pub observed: SortedSet<Situation>,
     /// The index of each step whose fault has touched nothing, with the words after "because".
     pub idle_steps: SortedMap<usize, &'static str>,
-    /// The doubts about what was still growing when the run ended.
-    pub trends: Vec<Doubt>,
+    /// The open questions about what was still growing when the run ended.
+    pub trends: Vec<OpenQuestion>,
     /// Whether the nodes were Apache Kafka, so that gregor's differences do not concern the run.
     pub is_on_kafka: bool,
     /// Whether the clients were a program with the real library, and not gregor's with its profile.

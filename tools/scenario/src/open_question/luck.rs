@@ -3,16 +3,16 @@
 //! A record is repeated only if a fault strikes between a write and its response, or between processing and a commit. A
 //! run with few records mostly misses that moment, and a busy application does not.
 
-use super::{Doubt, RunFacts, Situation};
+use super::{OpenQuestion, RunFacts, Situation};
 use crate::{Defaults, Scenario};
 use history::outcomes::OutcomeName::{self, Duplicated, Redelivered, Reprocessed};
 
 impl Scenario {
-    /// Returns a doubt for each stated limit of 0 that another timing of the same faults would miss.
-    pub(super) fn luck_doubts(&self, run: &RunFacts) -> Vec<Doubt> {
-        let mut doubts = Vec::new();
+    /// Returns an open question for each stated limit of 0 that another timing of the same faults would miss.
+    pub(super) fn luck_questions(&self, run: &RunFacts) -> Vec<OpenQuestion> {
+        let mut questions = Vec::new();
         if self.cluster.defaults == Defaults::Short || self.generated.is_some() || self.service().is_some() {
-            return doubts;
+            return questions;
         }
         let has_kept_zero = |name: OutcomeName| {
             self.expect.get(name).is_some_and(|bounds| bounds.max == Some(0)) && run.outcomes.get(name) == Some(0)
@@ -22,7 +22,7 @@ impl Scenario {
             let cause = "a producer that retries without idempotence lost its leader, and duplicates any write that \
                          is stored but not yet acknowledged at that instant";
             let remedy = "make the producer idempotent, or allow duplicated records";
-            doubts.push(Doubt::new("retry-duplicates", cause, remedy).about(&[Duplicated]));
+            questions.push(OpenQuestion::new("retry-duplicates", cause, remedy).about(&[Duplicated]));
         }
 
         let repeats = [Reprocessed, Redelivered];
@@ -30,8 +30,8 @@ impl Scenario {
             let cause = "an at-least-once consumer crashed, and its group gets every record again that it had begun \
                          to process but not committed at that instant";
             let remedy = "make the processing safe to repeat, and allow repeated records";
-            doubts.push(Doubt::new("uncommitted-records", cause, remedy).about(&repeats));
+            questions.push(OpenQuestion::new("uncommitted-records", cause, remedy).about(&repeats));
         }
-        doubts
+        questions
     }
 }

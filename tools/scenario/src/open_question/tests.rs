@@ -22,15 +22,15 @@ fn run_with(fault: FaultKind, observed: &[Situation]) -> RunFacts {
     RunFacts { outcomes, faults: [fault].into_iter().collect(), observed, ..RunFacts::default() }
 }
 
-/// Returns the ids of the open doubts, which a copy of the scenario must have too.
+/// Returns the ids of the open questions, which a copy of the scenario must have too.
 fn open(lines: &str, server: &str, run: &RunFacts) -> String {
     let scenario = load_with(lines, server).unwrap();
     assert_eq!(Scenario::parse(&scenario.to_toml()).unwrap(), scenario);
-    Vec::from_iter(scenario.doubts_about(run).open.into_iter().map(|doubt| doubt.id)).join(" ")
+    Vec::from_iter(scenario.questions_about(run).open.into_iter().map(|question| question.id)).join(" ")
 }
 
 #[test]
-fn ordinary_server_file_raises_no_doubt() {
+fn ordinary_server_file_raises_no_question() {
     let limits = "expect = { write_outage = '15s', write_latency = '15s', failed = 0 }";
     for fault in [FaultKind::Kill, FaultKind::PowerLoss, FaultKind::Isolate, FaultKind::RollingRestart] {
         assert_eq!(open(limits, ORDINARY_SERVER, &run_with(fault, &[Situation::ReplicaOutOfSync])), "");
@@ -50,7 +50,7 @@ fn dropped_key_is_open_only_if_run_reaches_it_and_limits_its_outcome() {
 #[test]
 fn waiver_needs_reason_and_ends_when_value_changes() {
     let run = run_with(FaultKind::Kill, &[]);
-    let waiver = load_with("", "num.io.threads=2").unwrap().doubts[0].waiver();
+    let waiver = load_with("", "num.io.threads=2").unwrap().open_questions[0].waiver();
     let lines = format!("expect.lag = 0\naccept = [{waiver}]");
     assert!(load_with(&lines, "").unwrap_err().contains("has no reason"));
     assert!(load_with("accept = ['dns']", "").unwrap_err().contains("expected a table with an id and a reason"));
@@ -61,11 +61,11 @@ fn waiver_needs_reason_and_ends_when_value_changes() {
 }
 
 #[test]
-fn doubt_about_vendor_key_has_no_secret_and_follows_its_file() {
+fn question_about_vendor_key_has_no_secret_and_follows_its_file() {
     let scenario = load_with("", "node.id=1\nconfluent.tier.s3.secret=hunter2").unwrap();
-    assert!(scenario.doubts[0].to_string().starts_with("server.properties:2: confluent.tier.s3.secret is not"));
+    assert!(scenario.open_questions[0].to_string().starts_with("server.properties:2: confluent.tier.s3.secret is not"));
     assert!(!scenario.to_toml().contains("hunter2"));
-    assert_eq!(scenario.naming_files(&mut |path| Some(path.into())).doubts, []);
+    assert_eq!(scenario.naming_files(&mut |path| Some(path.into())).open_questions, []);
 }
 
 #[test]
@@ -145,15 +145,15 @@ fn idle_fault_is_open_unless_optional() {
 fn outage_close_to_its_limit_gets_note() {
     let caveats = |limit| {
         let scenario = load_with(&format!("expect.write_outage = '{limit}s'"), "").unwrap();
-        scenario.caveats(&run_with(FaultKind::Kill, &[]), &RunDoubts::default()).len()
+        scenario.caveats(&run_with(FaultKind::Kill, &[]), &RunQuestions::default()).len()
     };
     assert_eq!([9, 11, 13].map(caveats), [0, 1, 0]);
 }
 
 #[test]
 fn note_is_about_the_model_only_for_a_difference_from_kafka() {
-    let minor = ["unclean-election", "library"].map(|id| Doubt::new(id, "a cause", "a remedy")).into();
-    let notes = RunDoubts { minor, ..RunDoubts::default() }.notes();
+    let minor = ["unclean-election", "library"].map(|id| OpenQuestion::new(id, "a cause", "a remedy")).into();
+    let notes = RunQuestions { minor, ..RunQuestions::default() }.notes();
     assert_eq!(Vec::from_iter(notes.iter().map(|note| note.is_about_model)), [true, false]);
 }
 
@@ -186,8 +186,8 @@ fn client_file_is_open_for_its_library_its_plugins_and_a_single_address() {
         );
         let context = FileContext { read: &|_| Ok(file.to_owned()), ..FileContext::default() };
         let scenario = load(&text, &context).unwrap().into_single().unwrap();
-        let doubts = scenario.doubts_about(&run_with(FaultKind::Kill, &[Situation::ClientStartsDuringFault]));
-        Vec::from_iter(doubts.open.into_iter().map(|doubt| doubt.id)).join(" ")
+        let questions = scenario.questions_about(&run_with(FaultKind::Kill, &[Situation::ClientStartsDuringFault]));
+        Vec::from_iter(questions.open.into_iter().map(|question| question.id)).join(" ")
     };
     let java = "library = 'java'";
     assert_eq!(open("", "acks=all"), "library");
@@ -235,8 +235,12 @@ fn group_is_open_for_moved_keys_new_partitions_codecs_and_early_commits() {
              [[workload]]\nkind = 'produce'\ntopic = 'a'\n{producer}\n\
              [[workload]]\nkind = 'group'\ntopic = 'a'\n{group}"
         );
-        let doubts = Scenario::parse(&text).unwrap().doubts_about(&run);
-        assert_eq!(Vec::from_iter(doubts.open.into_iter().map(|doubt| doubt.id)).join(" "), expected, "{group}");
+        let questions = Scenario::parse(&text).unwrap().questions_about(&run);
+        assert_eq!(
+            Vec::from_iter(questions.open.into_iter().map(|question| question.id)).join(" "),
+            expected,
+            "{group}"
+        );
     }
 }
 
@@ -276,7 +280,7 @@ fn client_is_open_only_with_brokers_that_lack_its_protocol() {
                  workload = [{{ kind = '{kind}', topic = 'a', library = '{library}', config = 'client.properties' }}]"
             );
             let context = FileContext { read: &|_| Ok(file.to_owned()), ..FileContext::default() };
-            load(&text, &context).unwrap().into_single().unwrap().input_doubts().len()
+            load(&text, &context).unwrap().into_single().unwrap().input_questions().len()
         };
         assert_eq!([unfit, fit].map(count), [1, 0], "{library}: {file}");
     }

@@ -50,11 +50,11 @@ pub enum AnswerSource<'a> {
 
 /// Traces a loss to the clients that it affects. A `covers_` method that returns `true` counts an [`Exemption`].
 #[derive(Clone, Copy)]
-pub struct Excuses<'a> {
+pub struct ExemptionRules<'a> {
     pub(super) ledger: &'a Ledger,
 }
 
-impl<'a> Excuses<'a> {
+impl<'a> ExemptionRules<'a> {
     /// Returns the loss, if any, that can have changed `source` on the broker of an exchange.
     pub fn loss_behind(self, exchange: &Exchange, source: AnswerSource<'_>) -> Option<Exemption> {
         let ledger = self.ledger;
