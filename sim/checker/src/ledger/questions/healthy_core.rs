@@ -129,14 +129,7 @@ impl Faulted<'_> {
 
     fn may_keep_session(&self, broker: BrokerId) -> bool {
         let Some(active) = self.controller() else { return self.may_reach_majority(broker) };
-        let is_reachable = self.may_reach(broker, active);
-        runtime::mark!(
-            !is_reachable
-                && !self.is_silent(broker)
-                && self.obstacles.iter().any(|it| it.kind == FaultKind::Restart && it.nodes == [active]),
-            "a cut link keeps a broker from a restarted active controller"
-        );
-        is_reachable
+        self.may_reach(broker, active)
     }
 
     fn is_delayed(&self, node: BrokerId, key: ApiKey) -> bool {
@@ -319,6 +312,10 @@ impl Faulted<'_> {
             }
         }
 
+        runtime::mark!(
+            obstacle.kind == FaultKind::Restart && self.controller().is_some_and(|active| obstacle.nodes == [active]),
+            "a restarted controller is active before its pause has ended"
+        );
         let gives_up_partitions = obstacle.kind.effects().disk.takes_directory_offline();
         !gives_up_partitions && obstacle.nodes.iter().any(|node| self.is_needed(*node))
     }
