@@ -234,6 +234,7 @@ impl Controller {
         runtime::select! {
             () = async { while leadership.changed().await {} } => {}
             reason = self.raft.directory_hangs(self.io_timeout) => {
+                runtime::mark!("controller: stops because its metadata disk hangs");
                 tracing::error!(reason, "controller failed");
                 return reason;
             }
