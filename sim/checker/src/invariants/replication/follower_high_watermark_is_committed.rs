@@ -51,7 +51,10 @@ fn end_of_regained_batches(ledger: &Ledger, tp: TopicPartition) -> Offset {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assert_violation};
+    use crate::{
+        event::{Budget, ClusterEvent},
+        invariants::fixture::{Fixture, assert_violation},
+    };
     use storage::event::AppendOrigin;
 
     fn fixture(crc: u32) -> Fixture {
@@ -67,6 +70,32 @@ mod tests {
         assert_violation(
             fixture(9).append(2, 1, 0, 9, AppendOrigin::Follower).follower_high_watermark(2, 0, 2).verdict,
             "high watermark 2, above committed offset 1",
+        );
+    }
+
+    /// Brokers 1 and 2 commit two records, and have a third. Broker 3 has only the first, and is elected uncleanly.
+    fn second_record_lost() -> Fixture {
+        let built = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 1 };
+        let replicate = |fixture: Fixture, offset: i64| {
+            fixture.append(1, offset, 0, 9, AppendOrigin::Leader).append(2, offset, 0, 9, AppendOrigin::Follower)
+        };
+        let fixture = (0..2).fold(Fixture::new(INVARIANT).cluster().inject(built), replicate);
+        let fixture = fixture.append(3, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 2, &[1, 2], &[1, 2]);
+        replicate(fixture, 2).elect_uncleanly(3, 1, 1)
+    }
+
+    #[test]
+    fn check_accepts_high_watermark_above_lost_batches_only_when_leader_has_them_again() {
+        assert_violation(
+            second_record_lost().follower_high_watermark(2, 1, 2).verdict,
+            "high watermark 2, above committed offset 1",
+        );
+        let regained = || second_record_lost().elect_uncleanly(1, 2, 3);
+        assert_eq!(regained().follower_high_watermark(2, 2, 2).verdict, Ok(()));
+        // The third record was never committed.
+        assert_violation(
+            regained().follower_high_watermark(2, 2, 3).verdict,
+            "high watermark 3, above committed offset 1",
         );
     }
 
