@@ -240,4 +240,26 @@ mod tests {
         assert_eq!(later(damaged(&[1, 2])), Ok(()));
         assert_eq!(later(rebuilt_with(Some(9))), Ok(()));
     }
+
+    #[test]
+    fn damage_may_stay_while_only_intact_copy_is_not_open() {
+        let restarted = || {
+            let fixture = damaged(&[1]);
+            let broker_epoch = fixture.ledger.metadata.image.broker(BrokerId(2)).expect("it has registered").epoch;
+            fixture
+                .inject(ClusterEvent::Stopped { broker: 2 })
+                .inject(ClusterEvent::Started { broker: 2 })
+                .replica(2, ReplicaEvent::Registered { broker_epoch })
+        };
+        let opened = LogEvent::Opened {
+            partition: orders(),
+            log_start_offset: Offset(0),
+            log_end_offset: Offset(1),
+            truncated_bytes: 0,
+        };
+        let later = |fixture: Fixture| fixture.wait(21).inject(ClusterEvent::Healed).verdict;
+
+        assert_eq!(later(restarted()), Ok(()));
+        assert_violation(later(restarted().log(2, opened)), "does not repair its log");
+    }
 }

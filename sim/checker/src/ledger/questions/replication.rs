@@ -128,12 +128,7 @@ impl<'a> ReplicationView<'a> {
             if batch.end() <= own.log_start_offset {
                 return true;
             }
-            let has_source = state.replicas.iter().any(|id| is_open(*id) && has_intact(*id, batch));
-            runtime::mark!(
-                !has_source && !own.is_closed && state.replicas.iter().any(|id| has_intact(*id, batch)),
-                "a corrupt batch is intact only in a log that is not open"
-            );
-            has_source
+            state.replicas.iter().any(|id| is_open(*id) && has_intact(*id, batch))
         };
 
         if own.is_closed && ledger.corruption.is_corrupt(broker, tp) {
