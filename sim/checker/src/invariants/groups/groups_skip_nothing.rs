@@ -186,7 +186,6 @@ fn is_hanging_at(ledger: &Ledger, tp: TopicPartition, offset: Offset) -> bool {
             || is_below_loss
             || (first < offset && ledger.losses.has_lost_marker_above(tp, open, offset));
         if holds_back && ledger.excuses().has_producer_lost_state(open.producer().id) {
-            runtime::mark!(is_below_loss, "a group waits behind a transaction that hangs below lost records");
             return true;
         }
     }
@@ -305,6 +304,14 @@ mod tests {
         let ended = open().marker(producer(1, 0), TransactionResult::Commit);
         assert_eq!(hangs_without_last_batch(ended), [false, true, true]);
         assert_eq!(hangs_without_last_batch(open().data(producer(1, 0))), [false, true, false]);
+    }
+
+    #[test]
+    fn group_may_stop_above_lost_record_of_hanging_transaction() {
+        let open = started().data(producer(1, 0)).data(producer(1, 0)).data(producer(1, 0));
+        let ledger = open.truncate(1, 3, 2).elect_uncleanly(1, 1, 2).ledger;
+        assert!(!is_hanging_at(&ledger, orders(), Offset(2)));
+        assert!(is_hanging_at(&ledger, orders(), Offset(3)), "the group counts as having read the lost offset 2");
     }
 
     #[test]
