@@ -24,6 +24,7 @@ const INSTRUMENTATION: &[&str] = &[
     "runtime::mutated",
     "runtime::sometimes",
     "runtime::reachable",
+    "runtime::mark",
     "runtime::buggify",
     "runtime::observe::Digest",
     "use runtime::observe",

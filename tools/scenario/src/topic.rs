@@ -97,6 +97,11 @@ impl Scenario {
         if topic.name != OFFSETS_TOPIC || topic.assignment.is_empty() {
             return Err(InvalidValue::at(&["name"], format!("write name = \"{OFFSETS_TOPIC}\", and an 'assignment'")));
         }
+        let policy = topic_keys::CLEANUP_POLICY.name();
+        if !topic.properties.get(policy).is_some_and(|value| value.contains("compact")) {
+            let message = format!("a coordinator's log must be compacted: write {policy} = \"compact\"");
+            return Err(InvalidValue::at(&["properties"], message));
+        }
         self.check_assignment(topic)
     }
 

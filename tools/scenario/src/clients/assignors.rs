@@ -32,7 +32,8 @@ impl ClientOptions {
 
     pub(super) fn check_assignors(&self) -> Result<(), InvalidValue> {
         let listed = self.listed_assignors();
-        if !self.refuses_mix(&listed) {
+        // A library accepts its own default. A client without the key, such as a producer, has Java's here.
+        if !self.is_stated(STRATEGY) || !self.refuses_mix(&listed) {
             return Ok(());
         }
 

@@ -65,7 +65,7 @@ impl Offloader {
         self.lock()?.release_election();
 
         let version = claimed?;
-        runtime::mark!(
+        mark!(
             !is_known && claimant.log_start_offset > Offset::ZERO && claimant.leader_epoch > claimant.first_epoch,
             "a later leader writes the first manifest of a log with deleted records"
         );
