@@ -92,7 +92,7 @@ pub fn run(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
         outcome.failure = outage_comparison::check(scenario, seed, mutant, &outcome);
     }
     if outcome.failure.is_none() {
-        outcome.failure = marks::check(scenario, &outcome);
+        outcome.failure = marks::check(scenario, seed, &outcome);
     }
     outcome
 }

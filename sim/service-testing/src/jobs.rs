@@ -30,7 +30,7 @@ pub fn needs_baseline(scenario: &Scenario) -> bool {
 
 /// Returns the scenario of the run that measures what a service does without faults.
 pub fn without_faults(scenario: &Scenario) -> Scenario {
-    let mut scenario = Scenario { timeline: Vec::new(), ..scenario.clone() };
+    let mut scenario = Scenario { timeline: Vec::new(), marks: Vec::new(), ..scenario.clone() };
     if let Some(service) = scenario.service_mut() {
         service.expected = None;
         service.rounds = None;

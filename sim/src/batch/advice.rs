@@ -63,7 +63,8 @@ impl AdviceCase {
         let goals: Vec<Goal> = missed_goals(run).collect();
         let before = run.outcomes;
         (is_complete(run) && scenario.service().is_none() && !goals.is_empty()).then(|| Self {
-            scenario: Scenario { seeds: vec![seed], ..scenario.clone() },
+            // A change that helps may well avoid the marked code.
+            scenario: Scenario { seeds: vec![seed], marks: Vec::new(), ..scenario.clone() },
             changes: advice::candidates(scenario, &goals, &before, true),
             omitted_steps: run.omitted_steps.len(),
             other_seeds: Vec::new(),

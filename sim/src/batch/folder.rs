@@ -248,7 +248,11 @@ pub fn remove(path: &str) -> Result<(), BatchError> {
 }
 
 /// Returns a scenario that lists the seed and the mutant of a job as its own.
-pub fn with_run(scenario: Scenario, job: &SimJob) -> Scenario {
+pub fn with_run(mut scenario: Scenario, job: &SimJob) -> Scenario {
+    // The marks did not apply to the run of another seed.
+    if !scenario.seeds_or_default().contains(&job.seed) {
+        scenario.marks.clear();
+    }
     Scenario { seeds: vec![job.seed], pins: job.mutant.iter().cloned().collect(), ..scenario }
 }
 

@@ -132,6 +132,11 @@ impl RunOutcome {
         describe_checks(&[self])
     }
 
+    /// Returns the first of these marks that the run has not reached.
+    pub fn first_missed<'a>(&self, marks: &'a [String]) -> Option<&'a String> {
+        marks.iter().find(|mark| !self.reached.contains_key(*mark))
+    }
+
     /// Returns the sentence of each omitted step.
     pub fn omission_sentences(&self) -> Vec<String> {
         self.omitted_steps.iter().map(|step| step.description.clone()).collect()

@@ -59,6 +59,7 @@ pub struct PinSearch {
     pub diverged_runs: usize,
     /// The verdict that ended the search, if one did.
     pub verdict: Option<SeedVerdict>,
+    marks: Vec<String>,
     own_seeds: Vec<u64>,
     started: usize,
     cpu_seconds: f64,
@@ -85,12 +86,14 @@ impl PinSearch {
     fn verify(&mut self, seed: u64, outcome: &RunOutcome) -> Option<PinFinding> {
         let caught_by = self.unverified.remove(&seed)?;
         let is_own = self.own_seeds.contains(&seed);
+        self.cpu_seconds += outcome.cpu_seconds;
         let (verdict, failure) = match &outcome.failure {
             Some(failure) => (SeedVerdict::FailsWithoutMutant, failure.name.clone()),
             None if is_own => (SeedVerdict::Holds, caught_by),
+            // As one of the scenario's seeds, it would fail.
+            None if outcome.first_missed(&self.marks).is_some() => return None,
             None => (SeedVerdict::Repairs, caught_by),
         };
-        self.cpu_seconds += outcome.cpu_seconds;
         if is_own || verdict == SeedVerdict::Repairs {
             self.verdict = Some(verdict);
         }
@@ -115,6 +118,7 @@ impl RepinScheduler {
             runs: 0,
             diverged_runs: 0,
             verdict: None,
+            marks: scenario.marks.clone(),
             own_seeds: scenario.seeds_or_default(),
             started: 0,
             cpu_seconds: 0.0,

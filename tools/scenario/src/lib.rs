@@ -73,7 +73,7 @@ pub use step::{StepAction, StepFault};
 pub use time_span::TimeSpan;
 pub use timeline::{ClientSplit, DiskDelays, TimelineStep};
 pub use topic::TopicSpec;
-pub use verdict::{FailureKind, RunEvidence, RunFailure};
+pub use verdict::{FailureKind, OMITTED_STEP, RunEvidence, RunFailure};
 pub use version::KafkaVersion;
 pub use workload::{
     ClientSettings, ConsumeWorkload, DeliverySemantics, DistinctOutputs, EFFECTS, GroupWorkload, InputUrl, InputValues,
@@ -105,8 +105,8 @@ pub struct Scenario {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-internal" = true))]
     pub pins: Vec<String>,
-    /// The places in gregor's code that this scenario tests, each by the text of its `mark!` or coverage point. A run
-    /// fails if it does not reach all of them.
+    /// The places in gregor's code that this scenario tests, each by the text of its `mark!` or coverage point. The run
+    /// of one of its `seeds` fails if it does not reach all of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-internal" = true))]
     pub marks: Vec<String>,

@@ -4,6 +4,9 @@ use crate::{MissedExpectation, Scenario, schedule::OmittedStep};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// The name of the failure of a run in which a required step did not happen.
+pub const OMITTED_STEP: &str = "step";
+
 /// Whose failure a failed run is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -71,7 +74,7 @@ impl RunEvidence<'_> {
         } else if let [first, rest @ ..] = &Vec::from_iter(self.omitted.iter().filter(|step| !step.is_optional))[..] {
             let more = if rest.is_empty() { String::new() } else { format!(" (and {} more)", rest.len()) };
             let what = format!("{}{more}; change it, or allow this with optional = true", first.description);
-            (FailureKind::Scenario, "step", what, first.at_seconds)
+            (FailureKind::Scenario, OMITTED_STEP, what, first.at_seconds)
         } else if let Some(first) = self.missed.first() {
             let what = self.missed.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
             (FailureKind::Expectation, first.name.key(), what, self.end_seconds)

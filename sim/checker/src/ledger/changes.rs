@@ -3,7 +3,7 @@
 
 use collections::{SortedMap, SortedSet};
 use groups::{
-    ids::GroupId,
+    ids::{GroupId, MemberId},
     record::{Record, ShareRecord, StreamsRecord},
 };
 use protocol::ids::BrokerId;
@@ -39,6 +39,8 @@ pub struct ChangeCounter {
     pub counts: ChangeCounts,
     /// The generation or the epoch of each group's latest assignment.
     assigned_in: SortedMap<GroupId, i32>,
+    /// The members of each group that is not classic.
+    members: SortedMap<GroupId, SortedSet<MemberId>>,
 }
 
 impl ChangeCounter {
@@ -56,22 +58,49 @@ impl ChangeCounter {
         }
     }
 
-    /// Counts a rebalance. A coordinator also writes the same generation again, as when a static member returns.
-    pub(super) fn group_record_written(&mut self, record: &Record) {
-        let Some(number) = assignment_number(record) else { return };
-        if self.assigned_in.insert(record.group().clone(), number) != Some(number) {
-            self.counts.rebalances += 1;
+    /// Counts the rebalances in a batch of a group coordinator.
+    pub(super) fn group_records_written(&mut self, records: &[Record]) {
+        for record in records {
+            let Some((member, is_present)) = membership(record) else { continue };
+            let members = self.members.entry(record.group().clone()).or_default();
+            if is_present {
+                members.insert(member.clone());
+            } else {
+                members.remove(member);
+            }
+        }
+
+        for record in records {
+            let Some(number) = self.assignment_number(record) else { continue };
+            // A coordinator also writes the same generation again, as when a static member returns.
+            if self.assigned_in.insert(record.group().clone(), number) != Some(number) {
+                self.counts.rebalances += 1;
+            }
+        }
+    }
+
+    /// Returns the generation or the group epoch for which a record stores an assignment, unless the group is empty.
+    fn assignment_number(&self, record: &Record) -> Option<i32> {
+        match record {
+            Record::ClassicGroup { value: Some(group), .. } if !group.members.is_empty() => Some(group.generation.0),
+            Record::TargetEpoch { group, value: Some(epoch) }
+            | Record::Share { group, record: ShareRecord::TargetEpoch(Some((epoch, _))) }
+            | Record::Streams { group, record: StreamsRecord::TargetEpoch(Some((epoch, _))) } => {
+                let has_members = self.members.get(group).is_some_and(|members| !members.is_empty());
+                has_members.then_some(epoch.0)
+            }
+            _ => None,
         }
     }
 }
 
-/// Returns the generation or the group epoch for which a record stores an assignment, if it does.
-fn assignment_number(record: &Record) -> Option<i32> {
+/// Returns the member that a record stores or removes, and whether it is in its group afterwards.
+fn membership(record: &Record) -> Option<(&MemberId, bool)> {
     match record {
-        Record::ClassicGroup { value: Some(group), .. } if !group.members.is_empty() => Some(group.generation.0),
-        Record::TargetEpoch { value: Some(epoch), .. }
-        | Record::Share { record: ShareRecord::TargetEpoch(Some((epoch, _))), .. }
-        | Record::Streams { record: StreamsRecord::TargetEpoch(Some((epoch, _))), .. } => Some(epoch.0),
+        Record::Member { member, value, .. } | Record::Share { record: ShareRecord::Member(member, value), .. } => {
+            Some((member, value.is_some()))
+        }
+        Record::Streams { record: StreamsRecord::Member(member, value), .. } => Some((member, value.is_some())),
         _ => None,
     }
 }
@@ -79,7 +108,8 @@ fn assignment_number(record: &Record) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use groups::ids::GroupEpoch;
+    use groups::{ids::GroupEpoch, record::StreamsMemberValue};
+    use protocol::ids::WallMillis;
 
     #[test]
     fn isr_changes_only_when_its_members_do() {
@@ -103,11 +133,16 @@ mod tests {
     }
 
     #[test]
-    fn rebalance_counts_once_for_each_group_and_epoch() {
+    fn rebalance_counts_once_for_each_group_and_epoch_unless_the_group_is_empty() {
         let mut counter = ChangeCounter::default();
-        for (group, epoch) in [("a", Some(1)), ("a", Some(1)), ("b", Some(1)), ("a", Some(2)), ("a", None)] {
-            counter.group_record_written(&Record::TargetEpoch { group: group.into(), value: epoch.map(GroupEpoch) });
-        }
-        assert_eq!(counter.counts.rebalances, 3);
+        let mut write = |group: &str, epoch, has_member: bool| {
+            let target = StreamsRecord::TargetEpoch(Some((GroupEpoch(epoch), WallMillis(0))));
+            let member = StreamsRecord::Member("m".into(), has_member.then(StreamsMemberValue::default));
+            let records = [target, member].map(|record| Record::Streams { group: group.into(), record });
+            counter.group_records_written(&records);
+            counter.counts.rebalances
+        };
+        assert_eq!([write("a", 1, true), write("a", 1, true), write("b", 1, true)], [1, 1, 2]);
+        assert_eq!([write("a", 2, true), write("a", 3, false)], [3, 3]);
     }
 }

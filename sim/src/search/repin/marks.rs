@@ -1,11 +1,11 @@
 //! Pure. The search for new seeds in place of those whose runs no longer reach the marks of their scenario.
 //!
-//! Each scenario first runs its own seeds. Each stale one is then replaced by a new seed whose run passes, and so reaches
+//! Each scenario first runs its own seeds. Each stale one is then replaced by a new seed whose run passes and reaches
 //! the marks. The scenario that has used the least CPU time runs next.
 
 use crate::{
     run::{FailureKind, MISSED_MARK, RunOutcome},
-    scenario::Scenario,
+    scenario::{OMITTED_STEP, Scenario},
     search::token::SimJob,
 };
 use std::ops::Range;
@@ -26,12 +26,13 @@ pub struct MarkSearch {
     pub source: String,
     /// The new seeds that have not been tried.
     pub untried: Range<u64>,
-    /// The scenario's seeds that miss a mark, and have not been replaced.
+    /// The scenario's seeds that miss a mark or a step, and have not been replaced.
     pub stale: Vec<u64>,
     /// The number of seeds that were replaced.
     pub replaced: usize,
     /// Whether one of the scenario's seeds fails for another reason.
     pub has_failed: bool,
+    marks: Vec<String>,
     own_seeds: Vec<u64>,
     own_seeds_started: usize,
     cpu_seconds: f64,
@@ -57,7 +58,8 @@ impl MarkSearch {
         self.cpu_seconds += outcome.cpu_seconds;
         let is_own = self.own_seeds.contains(&seed);
         match &outcome.failure {
-            Some(failure) if is_own && failure.name == MISSED_MARK => {
+            // A step that waits for a state does not happen if the run misses that state.
+            Some(failure) if is_own && [MISSED_MARK, OMITTED_STEP].contains(&failure.name.as_str()) => {
                 self.stale.push(seed);
                 None
             }
@@ -65,7 +67,7 @@ impl MarkSearch {
                 self.has_failed |= is_own;
                 Some(MarkFinding::Fails(failure.name.clone()))
             }
-            None if !is_own && outcome.has_passed() => {
+            None if !is_own && outcome.has_passed() && outcome.first_missed(&self.marks).is_none() => {
                 // The tests run only the first seed of a scenario, so that one has priority.
                 let first = self.own_seeds.iter().copied().find(|own| self.stale.contains(own))?;
                 self.stale.retain(|stale| *stale != first);
@@ -95,6 +97,7 @@ impl MarkScheduler {
             stale: Vec::new(),
             replaced: 0,
             has_failed: false,
+            marks: scenario.marks.clone(),
             own_seeds: scenario.seeds_or_default(),
             own_seeds_started: 0,
             cpu_seconds: 0.0,
@@ -144,9 +147,15 @@ mod tests {
         let mut seeds = Vec::new();
         let mut findings = Vec::new();
         while let Some(job) = scheduler.next_job(true) {
-            let failure =
-                failure_of(job.seed).map(|(kind, name)| RunFailure { kind, name: name.into(), ..Default::default() });
-            let finding = scheduler.record(&job, &RunOutcome { failure, ..RunOutcome::default() });
+            let mut outcome = RunOutcome::default();
+            match failure_of(job.seed) {
+                None => outcome.reached = [("a".to_owned(), 1)].into(),
+                MISSED if !scenario.seeds.contains(&job.seed) => {}
+                Some((kind, name)) => {
+                    outcome.failure = Some(RunFailure { kind, name: name.into(), ..Default::default() })
+                }
+            }
+            let finding = scheduler.record(&job, &outcome);
             seeds.push(job.seed);
             findings.extend(finding.map(|finding| (job.seed, finding)));
         }
@@ -163,6 +172,12 @@ mod tests {
         let (seeds, findings) = search(|seed| MISSED.filter(|_| [7, 8, 1].contains(&seed)));
         assert_eq!(seeds, [7, 2, 8, 1, 3, 4]);
         assert_eq!(findings, [(3, Replaces(7)), (4, Replaces(8))]);
+    }
+
+    #[test]
+    fn seed_is_stale_when_a_step_does_not_happen() {
+        let (_, findings) = search(|seed| (seed == 2).then_some((FailureKind::Scenario, OMITTED_STEP)));
+        assert_eq!(findings, [(1, Replaces(2))]);
     }
 
     #[test]

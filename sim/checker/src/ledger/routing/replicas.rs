@@ -49,11 +49,7 @@ impl Ledger {
                     self.changes.counts.high_watermark_advances += 1;
                 }
             }
-            ReplicaEvent::GroupsWritten { records, .. } => {
-                for record in records.iter() {
-                    self.changes.group_record_written(record);
-                }
-            }
+            ReplicaEvent::GroupsWritten { records, .. } => self.changes.group_records_written(records),
             _ => {}
         }
     }

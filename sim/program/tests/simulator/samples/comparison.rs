@@ -4,10 +4,13 @@
 
 const ELLIPSIS: &str = "...";
 
-/// Returns a line without what changes from one version to the next: its numbers, and the widths of its columns.
+/// Returns a line without what changes from one version to the next: its numbers, the plurals that follow from
+/// them, and the widths of its columns.
 fn wording(line: &str) -> Vec<&str> {
     let has_digit = |word: &str| word.contains(|symbol: char| symbol.is_ascii_digit());
-    line.split_whitespace().map(|word| if has_digit(word) { "0" } else { word }).collect()
+    line.split_whitespace()
+        .map(|word| if has_digit(word) { "0" } else { word.trim_end_matches(['s', ',', ':']) })
+        .collect()
 }
 
 /// Returns the sample with the lines that `output` has in the place of its own, or `None` if their wording differs. A sample
