@@ -11,7 +11,6 @@ use crate::partition::{
 };
 use futures_util::future::join_all;
 use protocol::{
-    error_code::ErrorCode,
     ids::{Offset, PartitionIndex, TopicId},
     messages::{
         ProduceResponse, StrBytes, TopicName,
