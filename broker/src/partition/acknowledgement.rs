@@ -4,7 +4,10 @@
 //! |---|---|---|
 //! | 0 | There is no response | |
 //! | 1 | For the flush, if `flush.messages` has started one | The log is truncated or goes offline first |
-//! | all | Until the high watermark has passed the batch | The ISR is too small by then, or the leader steps down first |
+//! | all | Until the high watermark has passed the batch | It times out, the leader steps down or the log fails first |
+//!
+//! If the ISR falls below `min.insync.replicas` after the append, the high watermark stops. The produce then waits for
+//! a larger ISR, or times out. It does not fail with [`AckError::NotEnoughReplicasAfterAppend`].
 //!
 //! The invariant `acknowledged_is_replicated` checks these decisions.
 

@@ -399,7 +399,7 @@ impl FollowerProgress {
             return None;
         }
 
-        // The others remain in the ISR, and hold back the high watermark, until the controller has committed this.
+        // The lagging ones stay in the ISR, and hold back the high watermark, until the controller has committed this.
         Some(self.propose(leader_epoch, partition_epoch, staying))
     }
 

@@ -11,6 +11,7 @@ pub mod fetching;
 #[cfg(test)]
 mod fixture;
 pub mod flushing;
+mod high_watermark;
 mod late_transactions;
 mod mirroring;
 pub mod moving;

@@ -191,6 +191,9 @@ impl PartitionState {
 
     /// Returns the ISR size that acks=all requires: `min.insync.replicas`, capped at the number of replicas
     /// (`Partition.effectiveMinIsr`).
+    ///
+    /// An ISR from an AlterPartition response can arrive before the metadata that raises `min.insync.replicas`. The
+    /// response's value then counts too, or the high watermark could pass the replicas in the controller's ELR.
     pub fn effective_min_isr(&self) -> usize {
         self.min_insync_replicas.min(self.replicas.len().max(1)).max(self.min_isr_ahead.unwrap_or(0))
     }
@@ -497,8 +500,11 @@ impl PartitionState {
         ReplicaEffects { high_watermark, propose: self.maybe_expand_isr(now, brokers) }
     }
 
-    /// Applies [`FollowerProgress::propose_shrink`] if this replica is the leader. The caller must then call
-    /// [`Self::reevaluate`], because a lagging follower outside the ISR no longer holds back the high watermark.
+    /// Applies [`FollowerProgress::propose_shrink`] if this replica is the leader. The proposal does not move the high
+    /// watermark until the controller has committed it.
+    ///
+    /// The caller must still call [`Self::reevaluate`], because time has passed: a follower that was about to join the
+    /// ISR stops holding back the high watermark once it lags.
     pub fn maybe_shrink_isr(&mut self, now: MonotonicMillis) -> Option<IsrProposal> {
         let ReplicaRole::Leader(progress) = &mut self.role else { return None };
         progress.propose_shrink(self.leader_epoch, self.partition_epoch, self.log_end_offset, now)

@@ -491,7 +491,7 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
             end_offset: Offset(data.diverging_epoch.end_offset),
         };
         let copied = replica.truncate(sent, |view| {
-            let to = truncation::truncate_to(leader, view.epoch_end(leader.leader_epoch), view.log_end_offset);
+            let to = truncation::truncation_offset(leader, view.epoch_end(leader.leader_epoch), view.log_end_offset);
             truncation::truncation_for(to, Offset(data.log_start_offset))
         });
         copied.map_err(|error| error.error_code())

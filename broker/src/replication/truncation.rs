@@ -27,7 +27,7 @@ use runtime::mutant;
     "one-step-back",
     shared.min(log_end_offset) => shared.min(log_end_offset).max(log_end_offset.plus(-1)).max(Offset::ZERO)
 )]
-pub fn truncate_to(leader: EpochEnd, local: Option<EpochEnd>, log_end_offset: Offset) -> Offset {
+pub fn truncation_offset(leader: EpochEnd, local: Option<EpochEnd>, log_end_offset: Offset) -> Offset {
     // One leader wrote all records of an epoch, so both logs can share that epoch only up to the lower of its two ends.
     let shared = local.map_or(leader.end_offset, |local| local.end_offset.min(leader.end_offset));
     shared.min(log_end_offset)
@@ -85,19 +85,19 @@ mod tests {
 
     #[test]
     fn follower_truncates_to_lower_end_offset_of_shared_epoch() {
-        assert_eq!(truncate_to(end(3, 20), Some(end(3, 17)), Offset(40)), Offset(17));
-        assert_eq!(truncate_to(end(3, 15), Some(end(3, 17)), Offset(40)), Offset(15));
+        assert_eq!(truncation_offset(end(3, 20), Some(end(3, 17)), Offset(40)), Offset(17));
+        assert_eq!(truncation_offset(end(3, 15), Some(end(3, 17)), Offset(40)), Offset(15));
     }
 
     #[test]
     fn follower_truncates_to_end_of_lower_epoch_when_leader_epoch_is_unknown() {
-        assert_eq!(truncate_to(end(3, 20), Some(end(2, 8)), Offset(40)), Offset(8));
+        assert_eq!(truncation_offset(end(3, 20), Some(end(2, 8)), Offset(40)), Offset(8));
     }
 
     #[test]
     fn follower_uses_leader_end_offset_when_it_has_no_lower_epoch() {
-        assert_eq!(truncate_to(end(3, 20), None, Offset(40)), Offset(20));
-        assert_eq!(truncate_to(end(3, 60), None, Offset(40)), Offset(40));
+        assert_eq!(truncation_offset(end(3, 20), None, Offset(40)), Offset(20));
+        assert_eq!(truncation_offset(end(3, 60), None, Offset(40)), Offset(40));
     }
 
     #[test]
@@ -149,7 +149,7 @@ mod tests {
                 if diverging.leader_epoch.0 == last && diverging.end_offset >= log_end {
                     break;
                 }
-                let cut = truncate_to(diverging, Some(follower.end_of(diverging.leader_epoch.0)), log_end);
+                let cut = truncation_offset(diverging, Some(follower.end_of(diverging.leader_epoch.0)), log_end);
                 follower.0.truncate(cut.0 as usize);
                 prop_assert!(follower.0.len() >= common, "truncated to {cut}, but {common} records are shared");
             }

@@ -40,7 +40,7 @@ struct ChangeBuilder<'a> {
     state: &'a PartitionImage,
     config: ElectionConfig,
     election: Election,
-    /// Returns whether a broker is an acceptable leader.
+    /// Returns whether a broker may lead. This is [`is_electable`], and some changes also exclude a broker that leaves.
     acceptable: &'a dyn Fn(BrokerId) -> bool,
     /// The target assignment, and its adding and removing replicas.
     replicas: Vec<BrokerId>,

@@ -193,26 +193,28 @@ impl ValidBatch {
     /// Appends the batch. If the same leader is starting its next leader epoch, waits for that and tries again.
     ///
     /// Only a transactional batch needs `version` and `guard`.
-    #[mutant("new-epoch-rejects-produce", wait == Some(EpochWait::Leads) => false)]
+    #[mutant("new-epoch-rejects-produce", wait => if wait == EpochWait::Leads { EpochWait::NotElected } else { wait })]
     async fn append_with_epoch_retry(
         &mut self,
         version: TransactionVersion,
         guard: &mut Option<VerificationGuard>,
     ) -> Result<LogAppendResult, BatchFailure> {
-        let mut appended = self.append_under_lock(version, guard.as_ref()).await;
-        let is_not_leader = matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader)));
-        // Boxed, so that other appends do not allocate room for this future.
-        let wait = if is_not_leader { Some(Box::pin(self.partition.wait_for_next_epoch()).await) } else { None };
+        let appended = self.append_under_lock(version, guard.as_ref()).await;
+        if !matches!(appended, Err(AppendError::Rejected(AppendRejection::NotLeader))) {
+            return appended.map_err(BatchFailure::Append);
+        }
 
-        if wait == Some(EpochWait::Leads) {
-            // A guard holds for one leader epoch, so the batch may need another verification.
-            *guard = None;
-            appended = self.append_under_lock(version, None).await;
+        // Boxed, so that other appends do not allocate room for this future.
+        let wait = Box::pin(self.partition.wait_for_next_epoch()).await;
+        match wait {
+            EpochWait::Leads => {
+                // A guard holds for one leader epoch, so the batch may need another verification.
+                *guard = None;
+                self.append_under_lock(version, None).await.map_err(BatchFailure::Append)
+            }
+            EpochWait::NotElected => appended.map_err(BatchFailure::Append),
+            EpochWait::TimedOut => Err(BatchFailure::NextEpochTimedOut),
         }
-        if wait == Some(EpochWait::TimedOut) {
-            return Err(BatchFailure::NextEpochTimedOut);
-        }
-        appended.map_err(BatchFailure::Append)
     }
 
     /// Waits for the replica's lock, and appends the batch by the rules for its kind.

@@ -172,7 +172,7 @@ impl Replica {
             && self.state.is_leader()
         {
             // As in Kafka, a small ISR comes before the producer's errors: the client can simply retry.
-            self.check_in_sync_replicas(acks)?;
+            self.check_may_append(acks)?;
             self.admit_producer(first)?;
             self.record_stalled_batches();
             self.check_tentative_sequence(first).map_err(storage::AppendError::from)?;
@@ -182,7 +182,7 @@ impl Replica {
 
     /// Checks that this replica leads with enough in-sync replicas for `acks`, and returns its leader epoch.
     #[mutant("rejected-after-append", acks == Acks::All => false)]
-    fn check_in_sync_replicas(&self, acks: Acks) -> Result<LeaderEpoch, AppendRejection> {
+    fn check_may_append(&self, acks: Acks) -> Result<LeaderEpoch, AppendRejection> {
         self.state.check_append(acks == Acks::All)
     }
 
@@ -201,7 +201,7 @@ impl Replica {
         headers: &[BatchHeader],
         acks: Acks,
     ) -> Result<LogAppendResult, AppendError> {
-        let leader_epoch = self.check_in_sync_replicas(acks)?;
+        let leader_epoch = self.check_may_append(acks)?;
         if self.is_mirror() && source != AppendSource::Mirror {
             return Err(AppendRejection::Mirror.into());
         }

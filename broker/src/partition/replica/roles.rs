@@ -1,11 +1,11 @@
 //! Applies the controller's decisions to a replica: its role, its configuration and its ISR.
 //!
-//! [`crate::partition::state`] decides. This file carries out the effects, such as a new high watermark or an ISR proposal.
+//! [`crate::partition::state`] decides. This file carries out the effects, such as an election or an ISR proposal.
 
 use super::{Partition, Replica};
 use crate::clock::monotonic_now;
 use crate::event::ReplicaEvent;
-use crate::partition::acknowledgement::{AckError, CommitStatus};
+use crate::partition::acknowledgement::AckError;
 use crate::partition::changes::Job;
 use crate::partition::config::ReplicaConfig;
 use crate::partition::context::QueuedIsrProposal;
@@ -242,29 +242,6 @@ impl Replica {
         }
         self.schedule_isr_check();
         self.handle_missing_start();
-    }
-
-    /// Completes, in order, the delayed requests that wait for the high watermark.
-    pub(super) fn on_high_watermark_raised(&mut self) {
-        let state = &self.state;
-        observe::emit(|| ReplicaEvent::HighWatermark {
-            partition: self.id,
-            leader_epoch: state.leader_epoch(),
-            leading: state.is_leader(),
-            high_watermark: state.high_watermark(),
-            log_end_offset: state.log_end_offset(),
-            isr: state.isr(),
-            maximal_isr: state.maximal_isr(),
-            effective_min_isr: state.effective_min_isr(),
-        });
-        let high_watermark = state.high_watermark();
-        self.log.release_transactions(high_watermark);
-        if state.is_leader() {
-            self.purgatory.complete_produces(CommitStatus::of(state));
-        }
-        self.purgatory.wake_consumers();
-        self.purgatory.notify_followers_behind(high_watermark);
-        self.delete_committed_lead_in();
     }
 
     fn propose(&self, proposal: IsrProposal) {

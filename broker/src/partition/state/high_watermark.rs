@@ -1,12 +1,14 @@
 //! Pure. The high watermark: the offset below which records are committed.
 //!
 //! Consumers read only below it, and an acks=all produce completes when it passes the batch. The leader tries to
-//! advance it after an append, a follower's fetch, a flush and a change of the ISR. A follower learns it from fetch
+//! advance it at the start of its epoch, after an append, a follower's fetch or a flush, after a change of the ISR, the
+//! brokers or the topic's configuration, and at the periodic check of the ISR. A follower learns it from fetch
 //! responses ([`PartitionState::on_follower_append`]).
 //!
 //! - `broker/src/partition/isr.rs` knows how much of the log each follower has.
 //! - `broker/src/partition/state/flushed.rs` holds it back until a forced flush completes.
 //! - `broker/src/partition/purgatory.rs` holds the requests that wait for it.
+//! - `broker/src/partition/replica/high_watermark.rs` completes them when it has advanced.
 //! - `broker/src/replica_manager/checkpoints.rs` writes it to disk, as a hint for the next start.
 
 use super::PartitionState;

@@ -325,7 +325,7 @@ impl TestCluster {
             Some(leader) => {
                 let truncation = |view: &replicating::TruncationView<'_>| {
                     let local: Option<EpochEnd> = view.epoch_end(leader.leader_epoch);
-                    Truncation::To(truncation::truncate_to(leader, local, view.log_end_offset))
+                    Truncation::To(truncation::truncation_offset(leader, local, view.log_end_offset))
                 };
                 node.partition.locked().truncate(&requested, truncation).unwrap()
             }

@@ -7,6 +7,7 @@
 //! - `controller/src/control/partitions.rs` starts the change, for example when a broker is fenced.
 //! - `controller/src/control/partitions/elect_leaders.rs` starts one at an operator's request.
 //! - `controller/src/control/partitions/recovery.rs` compares the replicas' logs if there is no clean candidate.
+//! - `controller/src/control/partitions/last_known_leader.rs` replaces that comparison if it is disabled.
 
 use super::ChangeBuilder;
 use protocol::ids::BrokerId;

@@ -74,7 +74,7 @@ pub(in crate::control) fn recover(
         let strategy = config.unclean_recovery_strategy;
         let waits_for_all = strategy == RecoveryStrategy::Aggressive && recoveries.are_brokers_restarting(now);
         let strategy = if waits_for_all { RecoveryStrategy::Balanced } else { strategy };
-        if let Some(leader) = choose_leader(&image, state, reports, strategy, now) {
+        if let Some(leader) = choose_from_reports(&image, state, reports, strategy, now) {
             runtime::reachable!("controller: unclean recovery elects the most complete replica");
             let acceptable = |replica| is_electable(&image, state, replica);
             let mut change = ChangeBuilder::new(state, config, &acceptable);
@@ -106,7 +106,7 @@ fn cause_of_election(
 }
 
 /// Returns the replica to elect, or `None` while the strategy requires waiting.
-fn choose_leader(
+fn choose_from_reports(
     image: &Image,
     state: &PartitionImage,
     reports: &PartitionReports,
