@@ -11,7 +11,10 @@ pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 
-use crate::{InvalidValue, PropertyMap, TimeSpan, WorkloadKind, error::unknown, properties::is_security_key};
+use crate::{
+    ClientOptions, ClientSettings, Defaults, InvalidValue, PropertyMap, TimeSpan, WorkloadKind, error::unknown,
+    properties::is_security_key,
+};
 use history::outcomes::OutcomeName;
 use profile::Profile;
 use schemars::JsonSchema;
@@ -210,12 +213,30 @@ impl Library {
         translated
     }
 
-    /// Rejects what the library refuses in a consumer's own properties, but a run would not see: a key that it drops,
+    /// Rejects what the library refuses in a client's own properties, but a run would not see: a key that it drops,
     /// or a short name of an assignor, which only a scenario may give Java's clients.
     ///
     /// # Errors
-    /// The library would not create the consumer. The path is the key.
-    pub fn check_consumer_file(self, properties: &PropertyMap) -> Result<(), InvalidValue> {
+    /// The library would not create the client. The path is the key, which may have its default.
+    pub fn check_file(self, kind: WorkloadKind, properties: &PropertyMap) -> Result<(), InvalidValue> {
+        let written =
+            ClientSettings { library: Some(self), properties: properties.clone(), ..ClientSettings::default() };
+        let options = written.options(kind, Defaults::Kafka);
+        // A library also checks the ranges of the other kind's keys.
+        options.check_ranges()?;
+        if !kind.consumes() {
+            return Ok(());
+        }
+
+        self.check_group_keys(properties)?;
+        match self {
+            Self::Librdkafka => check_receive_size(properties, &options),
+            Self::KafkaPython | Self::KafkaPython2 => check_idle_time(properties, &options),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_group_keys(self, properties: &PropertyMap) -> Result<(), InvalidValue> {
         const STRATEGY: &str = "partition.assignment.strategy";
         const PROTOCOL_TYPE: &str = "group.protocol.type";
         if self.is_java()
@@ -254,6 +275,45 @@ impl Library {
             _ => false,
         }
     }
+}
+
+/// A consumer of librdkafka needs room for the largest fetch (`rd_kafka_conf_finalize`).
+fn check_receive_size(properties: &PropertyMap, options: &ClientOptions) -> Result<(), InvalidValue> {
+    const RECEIVE: &str = "receive.message.max.bytes";
+    const FETCH: &str = "fetch.max.bytes";
+    const OVERHEAD_BYTES: u64 = 512;
+    let stated = |name: &str| properties.get(name).and_then(|value| value.trim().parse::<u64>().ok());
+    let of_setting = |name: &str| options.text(name).parse::<u64>().unwrap_or(0);
+
+    let mut fetch = of_setting(FETCH);
+    if !options.is_stated(FETCH) {
+        // The library fits the default to its queue and to the largest message.
+        let queue = stated("queued.max.messages.kbytes").unwrap_or(u64::MAX).saturating_mul(1024);
+        fetch = fetch.min(queue).max(of_setting("max.request.size"));
+    }
+    let least = fetch.saturating_add(OVERHEAD_BYTES);
+    if stated(RECEIVE).is_none_or(|bytes| bytes >= least) {
+        return Ok(());
+    }
+    let message =
+        format!("librdkafka refuses this {RECEIVE} with {FETCH}={fetch}: write {least} or more, or lower {FETCH}");
+    Err(InvalidValue::at(&[RECEIVE], message))
+}
+
+/// A consumer of kafka-python must keep an idle connection for longer than it waits for a response.
+fn check_idle_time(properties: &PropertyMap, options: &ClientOptions) -> Result<(), InvalidValue> {
+    const IDLE: &str = "connections_max_idle_ms";
+    const REQUEST: &str = "request_timeout_ms";
+    let idle = properties.get(IDLE).map_or_else(|| "540000".to_owned(), |value| literal::simplify(value));
+    let request = options.time("request.timeout.ms").as_millis();
+    if !idle.parse::<u128>().is_ok_and(|millis| millis <= request) {
+        return Ok(());
+    }
+    let message = format!(
+        "kafka-python refuses {IDLE}={idle} with {REQUEST}={request}: write {IDLE}={} or more, or lower {REQUEST}",
+        request + 1
+    );
+    Err(InvalidValue::at(&[if properties.contains_key(IDLE) { IDLE } else { REQUEST }], message))
 }
 
 impl FromStr for Library {

@@ -76,9 +76,11 @@ pub fn is_producer_key(name: &str) -> bool {
     has_client_key(ClientKeys { consumes: false, ..ClientKeys::all_of(Library::with_key(name)) }, name)
 }
 
-/// Returns whether a consumer of any library has the property.
+/// Returns whether a consumer of any library has the property, and it is not mainly a producer's.
 pub fn is_consumer_key(name: &str) -> bool {
-    has_client_key(ClientKeys { produces: false, ..ClientKeys::all_of(Library::with_key(name)) }, name)
+    let both = ClientKeys::all_of(Library::with_key(name));
+    let producers = ClientKeys { consumes: false, ..both };
+    has_client_key(ClientKeys { produces: false, ..both }, name) && !producers.is_specific(name)
 }
 
 fn has_client_key(keys: ClientKeys, name: &str) -> bool {

@@ -46,6 +46,35 @@ impl Baseline {
         }
     }
 
+    /// Plans a deployment without its clients that cannot start. A change can then repair those, and all else is still
+    /// compared.
+    fn planned(
+        mut deployment: Deployment,
+        files: Vec<InputFile>,
+        options: &CheckOptions,
+        notes: &mut Vec<String>,
+    ) -> Result<Self, BatchError> {
+        if let Ok(plan) = CheckPlan::runnable(&deployment, options) {
+            return Ok(Self { deployment, plan, files });
+        }
+
+        let clients = std::mem::take(&mut deployment.clients);
+        // An error of the cluster is not that of a client.
+        CheckPlan::runnable(&deployment, options)?;
+        for client in clients {
+            let mut alone = deployment.clone();
+            alone.clients = vec![client.clone()];
+            match CheckPlan::runnable(&alone, options) {
+                Ok(_) => deployment.clients.push(client),
+                Err(error) => {
+                    notes.push(format!("A client counts as new, because it cannot start in the baseline: {error}."))
+                }
+            }
+        }
+        let plan = CheckPlan::runnable(&deployment, options)?;
+        Ok(Self { deployment, plan, files })
+    }
+
     fn at_paths(
         old_paths: &[String],
         input: &CheckInput,
@@ -76,9 +105,8 @@ impl Baseline {
             notes.push("There is no baseline, because it is the input itself, which has no earlier state.".into());
             return Ok(None);
         };
-        let plan = CheckPlan::runnable(&deployment, options)
-            .map_err(|error| BatchError::Usage(format!("in the baseline: {error}")))?;
-        Ok(Some(Self { deployment, plan, files }))
+        let baseline = Self::planned(deployment, files, options, notes);
+        baseline.map(Some).map_err(|error| BatchError::Usage(format!("in the baseline: {error}")))
     }
 
     fn at_revision(
@@ -109,8 +137,7 @@ impl Baseline {
 
         let baseline = read_paths(&copies, &input.options).and_then(|reading| {
             let deployment = revision.rename_origins(&reading.deployment)?;
-            let plan = CheckPlan::runnable(&deployment, options)?;
-            Ok(Self { deployment, plan, files: reading.files })
+            Self::planned(deployment, reading.files, options, notes)
         });
         if let Err(error) = &baseline {
             let cause = revision.rename_copies(&error.to_string());
@@ -136,7 +163,11 @@ fn untracked_input<'a>(input: &'a CheckInput, is_untracked: &dyn Fn(&str) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{plan::tests::STRIMZI, readers::ReadOptions};
+    use crate::{
+        model::ClientRole,
+        plan::tests::{STRIMZI, deployment_in, sound_deployment},
+        readers::ReadOptions,
+    };
     use runtime::task::block_on_real;
     use sim::batch::folder;
     use tempfile::TempDir;
@@ -153,6 +184,22 @@ mod tests {
             assert_eq!(untracked_input(&input, &|path| path.ends_with("rendered.yaml")), file.to_str());
             assert_eq!(untracked_input(&input, &|_| false), None);
         }
+    }
+
+    #[test]
+    fn baseline_keeps_all_but_the_client_that_cannot_start() {
+        let mut old = sound_deployment("", &[("payments", "")]);
+        old.clients = deployment_in("acks=all\ngroup.id=g\nmax.poll.interval.ms=30000").clients;
+        for client in &mut old.clients {
+            client.library = Some("librdkafka".into());
+        }
+
+        let mut notes = Vec::new();
+        let baseline = Baseline::planned(old, Vec::new(), &CheckOptions::default(), &mut notes).unwrap();
+        let roles = Vec::from_iter(baseline.deployment.clients.iter().map(|client| client.role));
+        assert_eq!(roles, [ClientRole::Producer]);
+        assert!(baseline.plan.layout.partitions_of("payments").next().is_some());
+        assert!(notes.len() == 1 && notes[0].contains("max.poll.interval.ms=30000"), "{notes:?}");
     }
 
     #[test]

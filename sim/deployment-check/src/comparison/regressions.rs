@@ -56,6 +56,7 @@ const SERVER_LIMITS: [(&str, &str); 3] = [
 /// A run shows this timeout only up to the length of its fault.
 const LAG_TIME: &str = "replica.lag.time.max.ms";
 const POLICY: &str = "cleanup.policy";
+const DEFAULT_REPLICAS: &str = "default.replication.factor";
 
 /// Returns the static results that are worse than those of the baseline `old`.
 pub(crate) fn between(old: &CheckPlan, new: &CheckPlan) -> Vec<Weakness> {
@@ -170,7 +171,7 @@ fn of_nodes(old: &Layout, new: &Layout) -> Vec<Weakness> {
 /// Compares the replication of the topics that the input does not name, such as those created on first use.
 fn of_future_topics(old: &Layout, new: &Layout) -> Vec<Weakness> {
     let mut found = Vec::new();
-    for (key, enough) in [("default.replication.factor", 3), ("min.insync.replicas", 2)] {
+    for (key, enough) in [(DEFAULT_REPLICAS, 3), ("min.insync.replicas", 2)] {
         let [before, after] = [old, new].map(|Layout { deployment, .. }| {
             let settings = deployment.brokers().map(|node| deployment.node_setting(node, key));
             settings.map(|setting| setting.map_or(1, |setting| limit(&setting.value))).min().unwrap_or(1)
@@ -179,6 +180,18 @@ fn of_future_topics(old: &Layout, new: &Layout) -> Vec<Weakness> {
             let what = format!("{}. Topics with the cluster's defaults have fewer copies.", shift(key, before, after));
             found.push(Weakness::new(key, what, "", []));
         }
+    }
+
+    // Controllers that the baseline does not describe are taken to be like its brokers.
+    let before = old.controller_replicas.unwrap_or_else(|| old.default_replicas());
+    if let Some(after) = new.controller_replicas
+        && after < before.min(3)
+        && found.iter().all(|weakness| weakness.id != DEFAULT_REPLICAS)
+    {
+        let fall = shift(DEFAULT_REPLICAS, before as u64, after as u64);
+        let what =
+            format!("{fall} on the controllers. Topics that an admin client creates have fewer copies by default.");
+        found.push(Weakness::new(DEFAULT_REPLICAS, what, "", []));
     }
     found
 }
@@ -377,7 +390,7 @@ mod tests {
         model::Deployment,
         plan::{
             CheckOptions,
-            tests::{plan, sound_deployment},
+            tests::{THREE_REPLICAS, dedicated_nodes, plan, sound_deployment},
         },
     };
 
@@ -410,6 +423,14 @@ mod tests {
             regressions(&sound, &sound_deployment("log.retention.ms=604800000\nlog.retention.hours=1", &[])),
             []
         );
+    }
+
+    #[test]
+    fn default_replication_factor_regresses_on_the_controllers_too() {
+        let with = |controller| dedicated_nodes([THREE_REPLICAS; 3], controller);
+        assert_eq!(ids(&with(Some(THREE_REPLICAS)), &with(Some(""))), [DEFAULT_REPLICAS]);
+        assert_eq!(regressions(&with(Some("")), &with(Some(""))), []);
+        assert_eq!(regressions(&with(Some("")), &with(Some(THREE_REPLICAS))), []);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::{
 use crate::model::{Client, ClientRole, Settings};
 use collections::SortedSet;
 use protocol::transaction::TRANSACTION_STATE_TOPIC;
-use scenario::{Library, PropertyMap, ScenarioError, Workload, WorkloadKind, doubt::Doubt};
+use scenario::{Defaults, Library, PropertyMap, ScenarioError, Workload, WorkloadKind, doubt::Doubt};
 
 /// The records per second. More of them would show the same outages.
 const RATE_PER_S: u32 = 10;
@@ -99,7 +99,7 @@ fn pairs(clients: &[Client]) -> Vec<(Option<&Client>, Option<&Client>)> {
     pairs
 }
 
-/// Returns whether a client names no library, and has no key or class that only Java's clients have. Of the libraries
+/// Returns whether a client names no library, and has no key or value that only Java's clients have. Of the libraries
 /// that take properties from a file, only librdkafka shares keys with them.
 pub(crate) fn may_use_librdkafka(client: &Client) -> bool {
     let is_only_of_java = |key: &String| {
@@ -108,7 +108,25 @@ pub(crate) fn may_use_librdkafka(client: &Client) -> bool {
     };
     let strategy = client.config.get("partition.assignment.strategy");
     let names_class = strategy.is_some_and(|setting| setting.value.contains("org.apache.kafka."));
-    client.library.is_none() && !names_class && !client.config.keys().any(is_only_of_java)
+    if client.library.is_some() || names_class || client.config.keys().any(is_only_of_java) {
+        return false;
+    }
+
+    // With such a key, a refused value is more likely a mistake than a sign of Java.
+    let is_only_of_librdkafka =
+        |key: &String| Library::Librdkafka.key_class(key).is_some() && Library::Java.key_class(key).is_none();
+    client.config.keys().any(is_only_of_librdkafka) || starts_with_librdkafka(client)
+}
+
+fn starts_with_librdkafka(client: &Client) -> bool {
+    let kind = if client.role == ClientRole::Producer { WorkloadKind::Produce } else { WorkloadKind::Group };
+    let properties = values(&client.config);
+    if Library::Librdkafka.check_file(kind, &properties).is_err() {
+        return false;
+    }
+    let mut workload = new_workload(kind, Some(Library::Librdkafka), properties);
+    workload.retain_used_properties();
+    workload.options(Defaults::Kafka).is_valid(false)
 }
 
 /// Returns one producer or consumer, without a topic.
@@ -140,10 +158,10 @@ fn simulate(
     if may_use_librdkafka(client) {
         let remedy = "add --library java, or name yours".into();
         sifted.doubts.push(Doubt { remedy, ..Doubt::unnamed_library(&client.origin.file) });
-    } else if kind.consumes()
-        && let Err(invalid) = library.unwrap_or_default().check_consumer_file(&values(&client.config))
-    {
-        return Err(client.config[&invalid.path[0]].origin.error(invalid.message));
+    } else if let Err(invalid) = library.unwrap_or_default().check_file(kind, &values(&client.config)) {
+        let origin = client.config.get(&invalid.path[0]).map_or(&client.origin, |setting| &setting.origin);
+        let other_way = if library.is_none() { ", or name your library with --library" } else { "" };
+        return Err(origin.error(format!("{}{other_way}", invalid.message)));
     }
 
     // The name of a group changes nothing, and would keep equal applications apart.

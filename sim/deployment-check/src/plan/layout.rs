@@ -1,7 +1,9 @@
 //! Pure. A deployment in which nothing is left open: it has nodes, internal topics, and replicas for every partition.
 
 use super::{Assumption, CheckOptions, StatedShape, Weakness, placement, shape, stand_ins::StandIns, weakness_id};
-use crate::model::{Basis, Client, ClientRole, Deployment, Node, Origin, Partition, Platform, Setting, Storage, Topic};
+use crate::model::{
+    Basis, Client, ClientRole, Deployment, HiddenSetting, Node, Origin, Partition, Platform, Setting, Storage, Topic,
+};
 use collections::{SortedMap, SortedSet};
 use metadata::config::{BrokerKey, broker_keys};
 use protocol::{topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC, wording::counted};
@@ -90,6 +92,8 @@ pub(crate) struct Layout {
     pub partitions: Vec<PlacedPartition>,
     /// Whether no input configures the brokers, so that a sound cluster stands in.
     pub is_cluster_assumed: bool,
+    /// The replication factor of a topic that an admin client creates without one, if the input describes a controller.
+    pub controller_replicas: Option<usize>,
     /// The sound values that the deployment has in the place of those that could not be read.
     pub stand_ins: StandIns,
     /// Those of the readers, and then those that complete the deployment.
@@ -114,6 +118,8 @@ impl Layout {
 
         let mut stand_ins = StandIns::new(&deployment, &options.accept);
         stand_ins.apply_to_servers(&mut deployment);
+        // The next step replaces the controllers' value with that of the brokers.
+        let controller_replicas = controller_replicas(&deployment);
         share_deciding_settings(&mut deployment, &product, &mut assumptions);
         add_topics(&mut deployment, options.shape, &mut assumptions);
         stand_ins.apply_to_topics(&mut deployment);
@@ -125,6 +131,7 @@ impl Layout {
             deployment,
             partitions: Vec::new(),
             is_cluster_assumed,
+            controller_replicas,
             stand_ins,
             assumptions,
             product,
@@ -132,6 +139,13 @@ impl Layout {
         };
         for topic in layout.deployment.topics.clone() {
             layout.place(&topic)?;
+        }
+        if let Some(replicas) = controller_replicas.filter(|count| *count < layout.default_replicas().min(3)) {
+            layout.assumptions.push(Assumption::new(format!(
+                "No admin client creates a topic without a replication factor. It would get {}, unless you set \
+                 {DEFAULT_REPLICAS} on the controllers as on the brokers.",
+                counted(replicas, "replica")
+            )));
         }
         Ok(layout)
     }
@@ -337,10 +351,45 @@ fn partitions_key(topic: &Topic) -> (&'static str, i32) {
     internal(topic).map_or((broker_keys::NUM_PARTITIONS.name(), 1), |internal| (internal.partitions.name(), 50))
 }
 
-/// Returns the lowest value that a broker states for a number. Any of them may be the one that creates a topic.
+/// Returns the lowest value that a broker has for a number, or `None` if that is the default of one that states none.
+/// Any of them may be the one that creates a topic.
 pub(super) fn broker_setting<'a>(deployment: &'a Deployment, key: &str) -> Option<&'a Setting> {
-    let stated = deployment.brokers().filter_map(|node| deployment.node_setting(node, key));
-    stated.min_by_key(|setting| setting.value.trim().parse::<i32>().ok())
+    let rank = |setting: &Option<&Setting>| match setting {
+        Some(setting) => (setting.value.trim().parse::<i32>().ok(), false),
+        None => (Some(default_number(key)), true),
+    };
+    deployment.brokers().map(|node| deployment.node_setting(node, key)).min_by_key(rank).flatten()
+}
+
+/// Returns Kafka's default of a server property that sizes topics.
+fn default_number(key: &str) -> i32 {
+    if INTERNAL_TOPICS.iter().any(|internal| internal.partitions.name() == key) {
+        50
+    } else if INTERNAL_TOPICS.iter().any(|internal| internal.replicas.name() == key) {
+        3
+    } else if key == broker_keys::TRANSACTION_STATE_LOG_MIN_ISR.name() {
+        2
+    } else {
+        1
+    }
+}
+
+/// Returns the controllers whose properties the input has. One that stands in has no origin, or that of a broker.
+fn described_controllers(deployment: &Deployment) -> Vec<&Node> {
+    let stands_in =
+        |node: &Node| node.origin.file.is_empty() || deployment.brokers().any(|broker| broker.origin == node.origin);
+    deployment.controllers().filter(|node| node.is_broker || !stands_in(node)).collect()
+}
+
+/// Returns the lowest `default.replication.factor` of the controllers, if it is known. Any can be the active one.
+fn controller_replicas(deployment: &Deployment) -> Option<usize> {
+    let hidden = [HiddenSetting::ServerProperties, HiddenSetting::ServerProperty(DEFAULT_REPLICAS.into())];
+    let is_hidden = deployment.gaps.iter().any(|gap| hidden.iter().any(|setting| gap.hides.contains(setting)));
+    if is_hidden || deployment.zookeeper.is_some() {
+        return None;
+    }
+    let stated = |node: &Node| deployment.node_setting(node, DEFAULT_REPLICAS)?.value.trim().parse::<usize>().ok();
+    described_controllers(deployment).into_iter().map(|node| stated(node).unwrap_or(1)).min()
 }
 
 fn number(key: &str, setting: Option<&Setting>) -> Result<Option<i32>, ScenarioError> {
@@ -436,7 +485,8 @@ fn inherit_topic_defaults(deployment: &mut Deployment, product: &ClusterSpec) {
             continue;
         }
         // A controller without the key has the lowest value, which a broker without it has too.
-        let stated: Option<Vec<&Setting>> = deployment.controllers().map(|node| node.config.get(key)).collect();
+        let stated: Option<Vec<&Setting>> =
+            described_controllers(deployment).into_iter().map(|node| node.config.get(key)).collect();
         let lowest = stated.into_iter().flatten().min_by_key(|setting| setting.value.trim().parse::<i32>().ok());
         let Some(lowest) = lowest.cloned() else { continue };
         for node in deployment.nodes.iter_mut().filter(|node| node.is_broker) {
@@ -506,7 +556,7 @@ fn example_partitions(deployment: &Deployment) -> i32 {
 pub(super) fn has_transaction_log(deployment: &Deployment) -> bool {
     let keys = [broker_keys::TRANSACTION_STATE_LOG_MIN_ISR, broker_keys::TRANSACTION_STATE_LOG_REPLICATION_FACTOR];
     let mut producers = deployment.clients.iter().filter(|client| client.role == ClientRole::Producer);
-    keys.into_iter().any(|key| broker_setting(deployment, key.name()).is_some())
+    keys.into_iter().any(|key| deployment.brokers().any(|node| deployment.node_setting(node, key.name()).is_some()))
         || producers.any(Client::is_transactional)
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    model::{Node, Partition, Topic},
+    model::{ClientRole, Node, Partition, Topic},
     readers::{FileRole, InputFile, ReadOptions, read},
     standard::StandardFailure,
 };
@@ -16,6 +16,7 @@ const TERRAFORM: &str = include_str!("../readers/tests/terraform-msk-default-unc
 const ZOOKEEPER: &str = include_str!("../readers/tests/zookeeper-long-session.properties");
 const SINGLE_NODE: &str = "process.roles=broker,controller\ncontroller.quorum.bootstrap.servers=localhost:9093";
 const BROKER: &str = "process.roles=broker\nbroker.rack=east\ndefault.replication.factor=3\nmin.insync.replicas=2";
+pub(crate) const THREE_REPLICAS: &str = "default.replication.factor=3";
 
 pub(crate) fn deployment_in(text: &str) -> Deployment {
     let file = InputFile { path: "input".into(), text: text.into(), role: FileRole::Named };
@@ -32,6 +33,20 @@ pub(crate) fn sound_deployment(server: &str, topics: &[(&str, &str)]) -> Deploym
             format!("apiVersion: kafka.strimzi.io/v1\nkind: KafkaTopic\nmetadata:\n  name: {name}\nspec: {{ {spec} }}");
         files.push(InputFile { path: format!("{name}.yaml"), text, role: FileRole::Named });
     }
+    read(&files, &ReadOptions::default(), &|_| None).unwrap().deployment
+}
+
+/// Returns three brokers and one controller, each with a further line. The controller may have no file.
+pub(crate) fn dedicated_nodes(brokers: [&str; 3], controller: Option<&str>) -> Deployment {
+    let file = |id: usize, role: &str, line: &str| InputFile {
+        path: format!("{id}.properties"),
+        text: format!(
+            "node.id={id}\nprocess.roles={role}\ncontroller.quorum.voters=9@c:9093\nmin.insync.replicas=2\n{line}"
+        ),
+        role: FileRole::Server,
+    };
+    let mut files = Vec::from_iter((1..=3).map(|id| file(id, "broker", brokers[id - 1])));
+    files.extend(controller.map(|line| file(9, "controller", line)));
     read(&files, &ReadOptions::default(), &|_| None).unwrap().deployment
 }
 
@@ -129,6 +144,55 @@ fn doubt_about_library_reaches_the_runs_unless_only_java_has_the_keys() {
     assert!(has_doubt(LIBRDKAFKA));
     for line in ["key.serializer=a.B", "max.block.ms=90000", "sasl.jaas.config=a"] {
         assert!(!has_doubt(&format!("{LIBRDKAFKA}{line}")), "{line}");
+    }
+}
+
+#[test]
+fn value_that_librdkafka_refuses_shows_that_file_is_not_for_it() {
+    let consumer = |line: &str| deployment_in(&format!("group.id=g\n{line}"));
+    for (line, expected) in [
+        ("max.poll.interval.ms=60000", true),
+        ("max.poll.interval.ms=30000", false),
+        ("max.poll.interval.ms=30000\nqueued.min.messages=10", true),
+        ("fetch.max.bytes=524288", false),
+        ("retry.backoff.ms=0", false),
+        ("auto.offset.reset=none", false),
+    ] {
+        assert_eq!(may_use_librdkafka(&consumer(line).clients[0]), expected, "{line}");
+    }
+
+    let mixed = consumer("partition.assignment.strategy=cooperative-sticky,range");
+    let error = CheckPlan::new(&mixed, &CheckOptions::default()).err().unwrap();
+    assert!(error.message.contains("load an assignor by its class"), "{}", error.message);
+}
+
+#[test]
+fn size_of_messages_shows_only_a_producer() {
+    let clients = deployment_in("bootstrap.servers=k:1\nmessage.max.bytes=2000000").clients;
+    assert_eq!(Vec::from_iter(clients.iter().map(|client| client.role)), [ClientRole::Producer]);
+}
+
+#[test]
+fn broker_that_states_no_replication_factor_has_the_default_or_that_of_controller() {
+    for (controller, expected) in [(None, 1), (Some(""), 1), (Some(THREE_REPLICAS), 3)] {
+        let layout = plan(&dedicated_nodes([THREE_REPLICAS, "", ""], controller)).layout;
+        assert_eq!(layout.partitions_of("orders").next().unwrap().state.replicas.len(), expected, "{controller:?}");
+    }
+
+    let layout = plan(&dedicated_nodes(["offsets.topic.replication.factor=2", "", ""], None)).layout;
+    assert_eq!(layout.partitions_of(OFFSETS_TOPIC).next().unwrap().state.replicas.len(), 2);
+}
+
+#[test]
+fn lower_replication_factor_of_controller_is_mentioned_if_it_is_known() {
+    let is_mentioned = |deployment: Deployment| {
+        plan(&deployment).assumptions.iter().any(|assumption| assumption.sentence.starts_with("No admin client"))
+    };
+    assert!(is_mentioned(dedicated_nodes([THREE_REPLICAS; 3], Some(""))));
+    assert!(!is_mentioned(dedicated_nodes([THREE_REPLICAS; 3], Some(THREE_REPLICAS))));
+    assert!(!is_mentioned(dedicated_nodes([THREE_REPLICAS; 3], None)));
+    for text in [BROKER, STRIMZI, TERRAFORM, ZOOKEEPER] {
+        assert!(!is_mentioned(deployment_in(text)), "{text}");
     }
 }
 

@@ -36,10 +36,10 @@ impl ClientKeys {
         }
     }
 
-    /// Returns whether only this kind of client has the key, and the other kind does not.
+    /// Returns whether the key shows that a file is for this kind of client, and not for the other kind.
     pub fn is_specific(self, name: &str) -> bool {
         let key = self.library.unwrap_or_default().profile().key(name);
-        key.is_some_and(|key| key.role() != ClientRole::Both && self.has_role(key.role()))
+        key.is_some_and(|key| key.shown_role() != ClientRole::Both && self.has_role(key.shown_role()))
     }
 
     pub fn check_value(self, name: &str, value: &str) -> Result<(), String> {

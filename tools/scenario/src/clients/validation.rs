@@ -51,12 +51,13 @@ impl ClientOptions {
         Ok(())
     }
 
-    fn check_ranges(&self) -> Result<(), InvalidValue> {
+    pub(crate) fn check_ranges(&self) -> Result<(), InvalidValue> {
         let profile = self.library.profile();
         for (name, value) in self.properties.iter() {
             let Some(key) = profile.key(name) else { continue };
             let Some(&[least, most]) = profile.ranges.get(&key.name) else { continue };
-            if self.text(&key.sets).parse::<u64>().is_ok_and(|number| !(least..=most).contains(&number)) {
+            let number = key.read(name, value).ok().and_then(|text| text.parse::<u64>().ok());
+            if number.is_some_and(|number| !(least..=most).contains(&number)) {
                 let [least, most] = [least, most].map(|limit| key.write(&limit.to_string()));
                 let message =
                     format!("{} refuses {name} '{value}': write a value from {least} to {most}", self.library);

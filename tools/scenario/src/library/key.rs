@@ -66,6 +66,12 @@ impl LibraryKey {
         self.only.unwrap_or_else(|| settings::find(&self.sets).role)
     }
 
+    /// Returns the kind of client that a file with this key is for. A key that the other kind merely checks does not
+    /// show that kind.
+    pub fn shown_role(&self) -> ClientRole {
+        self.only.filter(|role| *role != ClientRole::Both).unwrap_or_else(|| settings::find(&self.sets).role)
+    }
+
     /// Returns the value of the setting, or a message with `name`, the spelling of the key that the user has chosen.
     pub fn read(&self, name: &str, value: &str) -> Result<String, String> {
         let value = value.trim();

@@ -35,6 +35,45 @@ fn every_profile_is_valid_and_gives_each_key_one_class() {
     }
 }
 
+#[test]
+fn every_library_accepts_its_own_defaults_for_each_kind_that_it_has() {
+    use WorkloadKind::{Consume, Group, Pipeline, Produce, Share, Transact};
+    for library in Library::ALL {
+        for kind in [Produce, Consume, Group, Share, Transact, Pipeline] {
+            let Some(workload) = Workload::new(kind, "a").with_library(library) else {
+                assert!(matches!(kind, Share | Transact | Pipeline), "{library}: {kind:?}");
+                continue;
+            };
+            let options = workload.options(Defaults::Kafka);
+            let checked = options.check(workload.is_transactional()).and(library.check_file(kind, &PropertyMap::new()));
+            assert_eq!(checked.err().map(|invalid| invalid.message), None, "{library}: {kind:?}");
+        }
+    }
+}
+
+#[test]
+fn consumer_file_is_checked_with_the_keys_that_a_run_drops() {
+    let receive = "receive.message.max.bytes";
+    for (library, other, key, refused, accepted) in [
+        (Library::Librdkafka, None, "retry.backoff.ms", "0", "1"),
+        (Library::Librdkafka, None, "request.timeout.ms", "900001", "900000"),
+        (Library::Librdkafka, None, "fetch.min.bytes", "100000001", "100000000"),
+        (Library::Librdkafka, None, receive, "52429311", "52429312"),
+        (Library::Librdkafka, Some(("fetch.max.bytes", "1000000")), receive, "1000511", "1000512"),
+        (Library::Librdkafka, Some(("queued.max.messages.kbytes", "1000")), receive, "1024511", "1024512"),
+        (Library::KafkaPython, None, "request_timeout_ms", "540000", "539999"),
+        (Library::KafkaPython, None, "connections_max_idle_ms", "30000", "30001"),
+        (Library::KafkaPython2, None, "connections_max_idle_ms", "305000", "305001"),
+    ] {
+        let refused_key = |value: &'static str| {
+            let properties = PropertyMap::from_iter(other.into_iter().chain([(key, value)]));
+            library.check_file(WorkloadKind::Group, &properties).err().map(|invalid| invalid.path.join("."))
+        };
+        assert_eq!(refused_key(refused).as_deref(), Some(key));
+        assert_eq!(refused_key(accepted), None, "{key}");
+    }
+}
+
 fn producers(library: Library) -> Workload {
     Workload::new(WorkloadKind::Produce, "a").with_library(library).unwrap()
 }
