@@ -63,7 +63,10 @@ fn describe_exemptions(outcomes: &[&RunOutcome]) -> Option<String> {
 
     let subject = plural(names.len(), "An exemption", "Exemptions");
     let checks = counted(uses().map(|(_, count)| count).sum::<u64>(), "failed check");
-    Some(format!("{subject} excused {checks}: {}.", Vec::from_iter(names).join(", ")))
+    Some(format!(
+        "{subject} excused {checks} that the faults or the settings explain: {}.",
+        Vec::from_iter(names).join(", ")
+    ))
 }
 
 #[cfg(test)]
@@ -95,7 +98,11 @@ mod tests {
     fn sentence_names_the_exemptions_that_excused_a_check() {
         let excused = RunOutcome { exemptions: [("lost_record".to_owned(), 3)].into(), ..simulated() };
         let sentence = describe_checks(&[&excused, &simulated(), &excused]).unwrap();
-        assert!(sentence.ends_with("violated. An exemption excused 6 failed checks: lost_record."), "{sentence}");
+        let (_, second) = sentence.split_once("no invariant violated. ").unwrap();
+        assert_eq!(
+            second,
+            "An exemption excused 6 failed checks that the faults or the settings explain: lost_record."
+        );
     }
 
     #[test]
