@@ -310,7 +310,8 @@ fn check_idle_time(properties: &PropertyMap, options: &ClientOptions) -> Result<
         return Ok(());
     }
     let message = format!(
-        "kafka-python refuses {IDLE}={idle} with {REQUEST}={request}: write {IDLE}={} or more, or lower {REQUEST}",
+        "a consumer of kafka-python refuses {IDLE}={idle} with {REQUEST}={request}: write {IDLE}={} or more, or lower \
+         {REQUEST}",
         request + 1
     );
     Err(InvalidValue::at(&[if properties.contains_key(IDLE) { IDLE } else { REQUEST }], message))

@@ -182,9 +182,10 @@ fn of_future_topics(old: &Layout, new: &Layout) -> Vec<Weakness> {
         }
     }
 
-    // Controllers that the baseline does not describe are taken to be like its brokers.
-    let before = old.controller_replicas.unwrap_or_else(|| old.default_replicas());
-    if let Some(after) = new.controller_replicas
+    // With ZooKeeper, a broker is the controller.
+    let of_brokers = old.deployment.zookeeper.as_ref().map(|_| old.default_replicas());
+    if let Some(before) = old.controller_replicas.or(of_brokers)
+        && let Some(after) = new.controller_replicas
         && after < before.min(3)
         && found.iter().all(|weakness| weakness.id != DEFAULT_REPLICAS)
     {
@@ -430,6 +431,7 @@ mod tests {
         let with = |controller| dedicated_nodes([THREE_REPLICAS; 3], controller);
         assert_eq!(ids(&with(Some(THREE_REPLICAS)), &with(Some(""))), [DEFAULT_REPLICAS]);
         assert_eq!(regressions(&with(Some("")), &with(Some(""))), []);
+        assert_eq!(regressions(&with(None), &with(Some(""))), [], "the change only shows the controllers' files");
         assert_eq!(regressions(&with(Some("")), &with(Some(THREE_REPLICAS))), []);
     }
 

@@ -4,7 +4,7 @@ use super::{
     Layout,
     sifting::{Sieve, values},
 };
-use crate::model::{Client, ClientRole, Settings};
+use crate::model::{Client, ClientRole, Deployment, HiddenSetting, Settings};
 use collections::SortedSet;
 use protocol::transaction::TRANSACTION_STATE_TOPIC;
 use scenario::{Defaults, Library, PropertyMap, ScenarioError, Workload, WorkloadKind, open_question::OpenQuestion};
@@ -53,8 +53,8 @@ pub(super) fn of(
         let lone = producer.xor(consumer).filter(|client| !client.name.profiles().is_empty());
         let transacts = has_transactions && producer.is_some_and(Client::is_transactional);
         let kind = if transacts { WorkloadKind::Transact } else { WorkloadKind::Produce };
-        let producer = simulate(kind, producer, library, sieve)?;
-        let consumer = simulate(WorkloadKind::Group, consumer, library, sieve)?;
+        let producer = simulate(kind, producer, &layout.deployment, library, sieve)?;
+        let consumer = simulate(WorkloadKind::Group, consumer, &layout.deployment, library, sieve)?;
 
         let is_alike = |other: &&mut Application| {
             let same_producer = other.producer.workload == producer.workload;
@@ -99,16 +99,21 @@ fn pairs(clients: &[Client]) -> Vec<(Option<&Client>, Option<&Client>)> {
     pairs
 }
 
-/// Returns whether a client names no library, and has no key or value that only Java's clients have. Of the libraries
+/// Returns whether a client names no library, and has no key or class that only Java's clients have. Of the libraries
 /// that take properties from a file, only librdkafka shares keys with them.
-pub(crate) fn may_use_librdkafka(client: &Client) -> bool {
+fn has_keys_of_librdkafka(client: &Client) -> bool {
     let is_only_of_java = |key: &String| {
         JAVA_SECURITY_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
             || (Library::Java.key_class(key).is_some() && Library::Librdkafka.key_class(key).is_none())
     };
     let strategy = client.config.get("partition.assignment.strategy");
     let names_class = strategy.is_some_and(|setting| setting.value.contains("org.apache.kafka."));
-    if client.library.is_some() || names_class || client.config.keys().any(is_only_of_java) {
+    client.library.is_none() && !names_class && !client.config.keys().any(is_only_of_java)
+}
+
+/// Returns whether a client has the keys of librdkafka, and no value that rules it out.
+pub(crate) fn may_use_librdkafka(client: &Client) -> bool {
+    if !has_keys_of_librdkafka(client) {
         return false;
     }
 
@@ -141,9 +146,15 @@ fn new_workload(kind: WorkloadKind, library: Option<Library>, properties: Proper
     workload
 }
 
+fn has_unread_property(client: &Client, deployment: &Deployment) -> bool {
+    let mut hidden = deployment.gaps.iter().flat_map(|gap| &gap.hides);
+    hidden.any(|setting| matches!(setting, HiddenSetting::ClientProperty { client: name, .. } if *name == client.name))
+}
+
 fn simulate(
     kind: WorkloadKind,
     client: Option<&Client>,
+    deployment: &Deployment,
     default: Library,
     sieve: &mut Sieve,
 ) -> Result<SimulatedClient, ScenarioError> {
@@ -155,10 +166,16 @@ fn simulate(
     let named = client.library.as_deref().map(str::parse::<Library>).transpose();
     let library = named.map_err(|message| client.origin.error(message))?;
     let mut sifted = sieve.client(&new_workload(kind, library, PropertyMap::new()), &client.config)?;
-    if may_use_librdkafka(client) {
+    // The question depends only on the keys, so that a change of a value does not raise it as a new one.
+    if has_keys_of_librdkafka(client) {
         let remedy = "add --library java, or name yours".into();
         sifted.questions.push(OpenQuestion { remedy, ..OpenQuestion::unnamed_library(&client.origin.file) });
-    } else if let Err(invalid) = library.unwrap_or_default().check_file(kind, &values(&client.config)) {
+    }
+    // A default in the place of an unread value could conflict with the others.
+    if !may_use_librdkafka(client)
+        && !has_unread_property(client, deployment)
+        && let Err(invalid) = library.unwrap_or_default().check_file(kind, &values(&client.config))
+    {
         let origin = client.config.get(&invalid.path[0]).map_or(&client.origin, |setting| &setting.origin);
         let other_way = if library.is_none() { ", or name your library with --library" } else { "" };
         return Err(origin.error(format!("{}{other_way}", invalid.message)));

@@ -142,6 +142,7 @@ fn question_about_library_reaches_the_runs_unless_only_java_has_the_keys() {
     let has_question =
         |text: &str| questions(text).iter().any(|it| it.id == "library" && it.file.as_deref() == Some("input"));
     assert!(has_question(LIBRDKAFKA));
+    assert!(has_question("group.id=g\nmax.poll.interval.ms=30000"), "a baseline needs it, whatever its values");
     for line in ["key.serializer=a.B", "max.block.ms=90000", "sasl.jaas.config=a"] {
         assert!(!has_question(&format!("{LIBRDKAFKA}{line}")), "{line}");
     }
@@ -164,6 +165,15 @@ fn value_that_librdkafka_refuses_shows_that_file_is_not_for_it() {
     let mixed = consumer("partition.assignment.strategy=cooperative-sticky,range");
     let error = CheckPlan::new(&mixed, &CheckOptions::default()).err().unwrap();
     assert!(error.message.contains("load an assignor by its class"), "{}", error.message);
+}
+
+#[test]
+fn consumer_is_not_rejected_for_the_default_of_a_value_that_is_unread() {
+    let text = "group.id=g\nfetch.max.bytes=${FETCH}\nreceive.message.max.bytes=2000000".into();
+    let file = InputFile { path: "consumer.properties".into(), text, role: FileRole::Named };
+    let options = ReadOptions { library: Some("librdkafka".into()), ..ReadOptions::default() };
+    let deployment = read(&[file], &options, &|_| None).unwrap().deployment;
+    assert_eq!(CheckPlan::new(&deployment, &CheckOptions::default()).err().map(|error| error.message), None);
 }
 
 #[test]
