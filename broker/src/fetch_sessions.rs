@@ -349,6 +349,8 @@ impl FetchSessionCache {
         let epoch = epoch.checked_add(1).unwrap_or(1);
         session.epoch = epoch;
         session.last_used = now;
+        // The request may have named a partition that it also forgets.
+        requested.clear();
         if session.positions.is_empty() {
             return Ok(FetchContext::Sessionless);
         }
@@ -357,7 +359,6 @@ impl FetchSessionCache {
         }
         session.changes.on_request(now);
         session.wake_changed();
-        requested.clear();
         requested.extend(session.partitions.values().map(|cached| (cached.tp.clone(), cached.params)));
         if !is_cacheable {
             return Ok(FetchContext::Sessionless);

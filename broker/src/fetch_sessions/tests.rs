@@ -89,6 +89,14 @@ fn incremental_request_reads_all_session_partitions() {
 }
 
 #[test]
+fn incremental_request_reads_nothing_when_it_names_and_forgets_last_partition() {
+    let mut sessions = FetchSessionCache::new(10);
+    let id = open_session(&mut sessions, false, 1, NOW);
+    assert_eq!(incremental(&mut sessions, (id, 1), &[(0, 7)], &[0]), Ok(Vec::new()));
+    assert!(sessions.is_empty());
+}
+
+#[test]
 fn incremental_response_omits_unchanged_partitions() {
     let mut sessions = FetchSessionCache::new(10);
     let id = open_session(&mut sessions, false, 3, NOW);
