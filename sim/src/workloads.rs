@@ -55,6 +55,7 @@ mod lookup;
 mod member;
 mod minimal;
 mod mirroring;
+mod neighbours;
 mod offset_transactions;
 mod one_off;
 mod operate;

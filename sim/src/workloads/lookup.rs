@@ -5,11 +5,7 @@
 //! It usually sends one request at a time, to a random replica. It asks all its questions of each new leader, and of
 //! every replica when the run ends.
 
-use super::{
-    ClientSpec,
-    inspect::{call, keep_pace},
-    tenant::pick,
-};
+use super::{ClientSpec, inspect::keep_pace, neighbours::LastRequests, tenant::pick};
 use client::{
     Connection, PartitionName,
     cluster::{Cluster, ConnectionPurpose},
@@ -19,7 +15,7 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, PartitionIndex, TopicId},
     messages::{
-        FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, WireBrokerId,
+        FetchRequest, FetchResponse, ListOffsetsRequest, OffsetForLeaderEpochRequest, WireBrokerId,
         fetch_request::{FetchPartition, FetchTopic, ForgottenTopic},
         list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
         offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
@@ -72,11 +68,11 @@ struct KnownLog {
 }
 
 /// A fetch session (KIP-227). The id and the epoch are 0 until the broker has created it.
-#[derive(Clone, Copy)]
 struct FetchSession {
     id: i32,
     epoch: i32,
     version: i16,
+    last: LastRequests,
 }
 
 struct LookupClient<'a> {
@@ -86,6 +82,8 @@ struct LookupClient<'a> {
     started_at_ms: i64,
     logs: SortedMap<i32, KnownLog>,
     sessions: SortedMap<BrokerId, FetchSession>,
+    /// The requests outside of sessions.
+    last: LastRequests,
 }
 
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec) {
@@ -98,6 +96,7 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec) {
         started_at_ms: time::wall_now(),
         logs: SortedMap::new(),
         sessions: SortedMap::new(),
+        last: LastRequests::default(),
     };
     let brokers: Vec<BrokerId> = (1..=spec.brokers).map(BrokerId).collect();
 
@@ -166,7 +165,9 @@ impl LookupClient<'_> {
                 Question::EpochEnd => self.find_epoch_ends(&connection).await?,
                 Question::Records => {
                     let version = draw_version(4..=17);
-                    self.fetch(&connection, version, &self.draw_fetch(version)).await?;
+                    let request = self.draw_fetch(version);
+                    let response = self.last.call(&connection, version, &request).await?;
+                    self.note_offsets(&response);
                 }
                 Question::Changes => self.fetch_in_session(broker, &connection).await?,
                 _ => self.list_offsets(broker, &connection, question).await?,
@@ -202,7 +203,7 @@ impl LookupClient<'_> {
             request.isolation_level = pick(&[0, 1]);
         }
 
-        let response = call(connection, version, &request).await?;
+        let response = self.last.call(connection, version, &request).await?;
         for found in &response.topics.first()?.partitions {
             let log = self.logs.get_mut(&found.partition_index)?;
             if found.timestamp >= 0 {
@@ -230,7 +231,7 @@ impl LookupClient<'_> {
         }
         let request = OffsetForLeaderEpochRequest::default().with_replica_id(CONSUMER).with_topics(vec![topic]);
 
-        let response = call(connection, draw_version(3..=4), &request).await?;
+        let response = self.last.call(connection, draw_version(3..=4), &request).await?;
         for found in &response.topics.first()?.partitions {
             if found.end_offset >= 0 {
                 self.logs.get_mut(&found.partition)?.offset = found.end_offset;
@@ -270,8 +271,9 @@ impl LookupClient<'_> {
 
     /// Moves some partitions of the session, mostly to the end of the log, forgets a few, and leaves the others alone.
     async fn fetch_in_session(&mut self, broker: BrokerId, connection: &Connection) -> Option<()> {
-        let new_session = || FetchSession { id: 0, epoch: 0, version: draw_version(7..=17) };
-        let session = self.sessions.remove(&broker).unwrap_or_else(new_session);
+        let new_session =
+            || FetchSession { id: 0, epoch: 0, version: draw_version(7..=17), last: LastRequests::default() };
+        let mut session = self.sessions.remove(&broker).unwrap_or_else(new_session);
         let mut request = self.draw_fetch(session.version).with_min_bytes(1).with_max_wait_ms(pick(&[0, 0, 400]));
         request.session_id = session.id;
         let repeats_epoch = rand::range(0..20) == 0;
@@ -290,23 +292,21 @@ impl LookupClient<'_> {
         }
         request.forgotten_topics_data.push(forgotten);
 
-        let id = self.fetch(connection, session.version, &request).await?;
+        let response = session.last.call(connection, session.version, &request).await?;
+        self.note_offsets(&response);
+        let id = response.session_id;
         if id != 0 {
             self.sessions.insert(broker, FetchSession { id, epoch: request.session_epoch + 1, ..session });
         }
         Some(())
     }
 
-    /// Returns the session id of the response.
-    async fn fetch(&mut self, connection: &Connection, version: i16, request: &FetchRequest) -> Option<i32> {
-        let response = call(connection, version, request).await?;
+    fn note_offsets(&mut self, response: &FetchResponse) {
         for found in response.responses.iter().flat_map(|topic| &topic.partitions) {
-            if found.error_code == 0 {
-                let log = self.logs.get_mut(&found.partition_index)?;
+            if let Some(log) = self.logs.get_mut(&found.partition_index).filter(|_| found.error_code == 0) {
                 log.log_start_offset = found.log_start_offset.max(0);
                 log.high_watermark = found.high_watermark;
             }
         }
-        Some(response.session_id)
     }
 }

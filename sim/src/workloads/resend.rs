@@ -7,7 +7,8 @@
 
 use super::{
     ClientSpec,
-    inspect::{TIMEOUT, ask, call, keep_pace},
+    inspect::{TIMEOUT, ask, keep_pace},
+    neighbours::LastRequests,
     tenant::pick,
 };
 use bytes::Bytes;
@@ -28,7 +29,7 @@ use protocol::{
         topic_name,
         write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
     },
-    record_batch::{BatchBuilder, patch_max_timestamp},
+    record_batch::{BatchBuilder, BatchHeader, patch_max_timestamp},
     topic_name::OFFSETS_TOPIC,
 };
 use runtime::{rand, time};
@@ -58,6 +59,7 @@ pub(super) async fn run(cluster: Cluster, mut options: ClusterOptions, spec: &Cl
         name: PartitionName::new(&spec.topic.name, PARTITION),
         admin: owns_topic.then(|| Cluster::new(options)),
         producers: Vec::new(),
+        last: LastRequests::default(),
     };
     while keep_pace(spec).await {
         if client.step().await.is_none() {
@@ -81,11 +83,8 @@ struct Producer {
 impl Producer {
     /// Builds the next batch. It may start a new epoch, have an old one, or be out of sequence.
     fn next_batch(&mut self, timestamp: WallMillis) -> Bytes {
-        let mut builder = BatchBuilder::new(Compression::None);
         let count = pick(&[1, 1, 2, 3]);
-        for _ in 0..count {
-            builder.push(timestamp, Some(KEY), Some(b"v"), &[]);
-        }
+        let builder = records(count, timestamp);
         if one_in(4) {
             let epoch = ProducerEpoch((self.epoch + pick(&[-1, 0, 0, 1])).max(0));
             let sequence = pick(&[Sequence(0), self.next_sequence.plus(pick(&[-2, -1, 0, 1]))]);
@@ -102,6 +101,32 @@ impl Producer {
     }
 }
 
+fn records(count: i32, timestamp: WallMillis) -> BatchBuilder {
+    let mut builder = BatchBuilder::new(Compression::None);
+    for _ in 0..count {
+        builder.push(timestamp, Some(KEY), Some(b"v"), &[]);
+    }
+    builder
+}
+
+/// Returns a batch that differs from one that was sent in just one of the values by which a leader recognizes a retry.
+fn neighbour_of(sent: &Bytes) -> Bytes {
+    let header = BatchHeader::parse(sent).expect("the client has built the batch");
+    let mut epoch = header.producer_epoch;
+    let mut first_sequence = header.base_sequence;
+    let mut count = header.record_count;
+    match rand::range(0..3) {
+        0 => epoch = ProducerEpoch((epoch.0 + pick(&[-1, 1])).max(0)),
+        1 => count += 1,
+        _ => {
+            // The last sequence number stays.
+            first_sequence = first_sequence.plus(-1);
+            count += 1;
+        }
+    }
+    records(count, header.max_timestamp).finish(header.producer_id, epoch, first_sequence)
+}
+
 struct Resender {
     cluster: Cluster,
     name: PartitionName,
@@ -109,6 +134,7 @@ struct Resender {
     admin: Option<Cluster>,
     /// The newest is the last.
     producers: Vec<Producer>,
+    last: LastRequests,
 }
 
 impl Resender {
@@ -131,7 +157,8 @@ impl Resender {
                 }
             }
             5..11 if !self.producers[any].sent.is_empty() => {
-                self.produce(&leader, topic_id, pick(&self.producers[any].sent)).await?;
+                let batch = pick(&self.producers[any].sent);
+                self.produce(&leader, topic_id, if one_in(4) { neighbour_of(&batch) } else { batch }).await?;
             }
             5..14 => {
                 let brokers = Vec::from_iter(self.cluster.view().brokers().keys().copied());
@@ -165,7 +192,7 @@ impl Resender {
         Some(())
     }
 
-    async fn produce(&self, leader: &Connection, topic_id: TopicId, batch: Bytes) -> Option<ErrorCode> {
+    async fn produce(&mut self, leader: &Connection, topic_id: TopicId, batch: Bytes) -> Option<ErrorCode> {
         let version = rand::range(3..14) as i16;
         let data = PartitionProduceData::default().with_index(PARTITION.0).with_records(Some(batch));
         let topic = TopicProduceData::default().with_partition_data(vec![data]);
@@ -173,7 +200,7 @@ impl Resender {
             if version >= 13 { topic.with_topic_id(topic_id.0) } else { topic.with_name(topic_name(&self.name.topic)) };
         let request = ProduceRequest::default().with_acks(pick(&[1, -1])).with_timeout_ms(200);
 
-        let response = call(leader, version, &request.with_topic_data(vec![topic])).await?;
+        let response = self.last.call(leader, version, &request.with_topic_data(vec![topic])).await?;
         let code = ErrorCode::from_wire(response.responses.first()?.partition_responses.first()?.error_code);
         (code != ErrorCode::NotLeaderOrFollower).then_some(code)
     }

@@ -8,7 +8,8 @@
 use super::{
     ClientSpec,
     commit::find_coordinator,
-    inspect::{TIMEOUT, call, keep_pace},
+    inspect::{TIMEOUT, keep_pace},
+    neighbours::LastRequests,
     tenant::pick,
 };
 use client::{
@@ -83,6 +84,7 @@ struct Producer {
     /// The identities that it has received, oldest first.
     identities: Vec<ProducerIdAndEpoch>,
     sent: Vec<ZombieRequest>,
+    last: LastRequests,
     /// The number of requests in a row that were rejected for their identity.
     rejections: u64,
 }
@@ -237,26 +239,30 @@ impl Producer {
     async fn exchange(&mut self, coordinator: &Connection, request: ZombieRequest) -> Option<i16> {
         match request {
             ZombieRequest::Init(version, request) => {
-                let response = call(coordinator, version, &request).await?;
+                let response = self.last.call(coordinator, version, &request).await?;
                 self.remember(response.producer_id, response.producer_epoch);
                 Some(response.error_code)
             }
             ZombieRequest::End(version, request) => {
-                let response = call(coordinator, version, &request).await?;
+                let response = self.last.call(coordinator, version, &request).await?;
                 self.remember(response.producer_id, response.producer_epoch);
                 Some(response.error_code)
             }
             ZombieRequest::AddPartitions(version, request) => {
-                let response = call(coordinator, version, &request).await?;
+                let response = self.last.call(coordinator, version, &request).await?;
                 let own = response.results_by_transaction.first();
                 let topics = own.map_or(&response.results_by_topic_v3_and_below, |own| &own.topic_results);
                 Some(topics.first()?.results_by_partition.first()?.partition_error_code)
             }
-            ZombieRequest::AddOffsets(version, request) => Some(call(coordinator, version, &request).await?.error_code),
-            ZombieRequest::Describe(version, request) => {
-                Some(call(coordinator, version, &request).await?.transaction_states.first()?.error_code)
+            ZombieRequest::AddOffsets(version, request) => {
+                Some(self.last.call(coordinator, version, &request).await?.error_code)
             }
-            ZombieRequest::List(version, request) => Some(call(coordinator, version, &request).await?.error_code),
+            ZombieRequest::Describe(version, request) => {
+                Some(self.last.call(coordinator, version, &request).await?.transaction_states.first()?.error_code)
+            }
+            ZombieRequest::List(version, request) => {
+                Some(self.last.call(coordinator, version, &request).await?.error_code)
+            }
         }
     }
 

@@ -10,6 +10,7 @@ use crate::{
         ClientSpec,
         commit::find_coordinator,
         inspect::{TIMEOUT, ask, keep_pace},
+        neighbours::LastRequests,
         tenant::pick,
     },
 };
@@ -67,6 +68,7 @@ struct Session {
     is_slow: bool,
     /// The first and the last offset of each range that the member has got and not yet acknowledged.
     held: SortedMap<PartitionIndex, Vec<(i64, i64)>>,
+    last: LastRequests,
 }
 
 pub(super) async fn run(spec: &ClientSpec, number: u32) {
@@ -160,6 +162,7 @@ impl ShareClient<'_> {
             next_epoch: 0,
             is_slow: member == 0,
             held: SortedMap::new(),
+            last: LastRequests::default(),
         });
         session.send(&connection, TopicPartition { topic_id, partition }).await;
         if one_in(60) {
@@ -213,7 +216,7 @@ impl Session {
     }
 
     async fn acknowledge(
-        &self,
+        &mut self,
         connection: &Connection,
         tp: TopicPartition,
         epoch: i32,
@@ -237,7 +240,7 @@ impl Session {
             .with_topics(vec![
                 AcknowledgeTopic::default().with_topic_id(tp.topic_id.0).with_partitions(vec![partition]),
             ]);
-        Some(ask(connection, &request).await?.error_code)
+        Some(self.last.ask(connection, &request).await?.error_code)
     }
 
     async fn fetch(
@@ -270,7 +273,7 @@ impl Session {
             request.forgotten_topics_data.push(forgotten.with_partitions(vec![tp.partition.0]));
         }
 
-        let response = ask(connection, &request).await?;
+        let response = self.last.ask(connection, &request).await?;
         for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
             let held = self.held.entry(PartitionIndex(partition.partition_index)).or_default();
             for range in &partition.acquired_records {
