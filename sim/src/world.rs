@@ -34,6 +34,7 @@ use std::{
     time::Duration,
 };
 
+mod boundaries;
 mod client_process;
 mod clients;
 mod clocks;
@@ -58,6 +59,7 @@ mod stand_in_disks;
 mod topic_id_repair;
 pub mod witness;
 
+pub use boundaries::has_boundaries;
 pub use client_process::{ClientProgram, Departure, Duty, TerminationSignal, WorkloadClient};
 pub use coverage_hits::{CoverageHit, CoverageHits};
 pub use disks::DiskSelector;

@@ -137,14 +137,10 @@ impl Runner {
                 self.activate(number, fault.kind, begun);
             }
             StepAction::Operation(operation) => {
+                let operation = self.cluster.resolve_boundaries(operation)?;
                 self.former_replicas.extend(witness::brokers_with_replicas(&self.cluster));
                 let result = workloads::operate(&mut self.cluster, operation.clone());
-                self.operations.push(SentOperation {
-                    step: number,
-                    operation: operation.clone(),
-                    at: clock::now(),
-                    result,
-                });
+                self.operations.push(SentOperation { step: number, operation, at: clock::now(), result });
             }
             StepAction::Restart(selector) => {
                 let down = self.cluster.down();

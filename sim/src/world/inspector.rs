@@ -75,6 +75,11 @@ impl Inspector {
         tp: TopicPartition,
         first_dirty: Offset,
     ) -> Option<Inspection> {
+        Some(Inspection::CompactedLog { tp, first_dirty, segments: self.read_segments(ledger, broker, tp)? })
+    }
+
+    /// Returns the bytes of each segment of a log, oldest first, or `None` unless just one disk has a log of that name.
+    pub fn read_segments(&self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Option<Vec<Vec<u8>>> {
         let (topic, _) = ledger.metadata.incarnation_of(tp.topic_id)?;
         let prefix = format!("{topic}-{}/", tp.partition);
 
@@ -86,8 +91,7 @@ impl Inspector {
                 logs.push(segments);
             }
         }
-        let [segments] = &logs[..] else { return None };
-        Some(Inspection::CompactedLog { tp, first_dirty, segments: segments.clone() })
+        logs.pop().filter(|_| logs.is_empty())
     }
 }
 

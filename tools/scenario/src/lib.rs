@@ -10,6 +10,7 @@
 
 pub mod advice;
 mod as_text;
+mod boundary;
 mod byte_size;
 mod calls;
 mod client_name;
@@ -54,6 +55,7 @@ mod verdict;
 mod version;
 mod workload;
 
+pub use boundary::Boundary;
 pub use byte_size::ByteSize;
 pub use calls::{CallApi, CountedCalls, Peer};
 pub use clients::{ClientOptions, CommitUnit, RecordHandling};

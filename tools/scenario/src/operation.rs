@@ -1,7 +1,7 @@
 //! Pure. Admin operations in scenario syntax, such as `elect orders-0` or `reassign orders-0 to 1,2,4`.
 
 use crate::{
-    InternalKind, Scenario, as_text::serde_as_text, error::unknown, properties::PropertyOwner,
+    Boundary, InternalKind, Scenario, as_text::serde_as_text, error::unknown, properties::PropertyOwner,
     selector::parse_partition,
 };
 use client::{PartitionName, admin::ConfigResource};
@@ -142,6 +142,12 @@ impl AdminOperation {
         }
     }
 
+    /// Returns whether a `set` takes a value from the state of the run.
+    pub fn has_boundary(&self) -> bool {
+        let mut values = self.config_changes().into_iter().filter_map(|change| change.value);
+        values.any(|value| Boundary::parse(&value).is_some())
+    }
+
     /// Returns the configs that a `set` or an `unset` changes.
     pub fn config_changes(&self) -> Vec<DynamicConfigChange> {
         let (resource, configs) = match self {
@@ -185,6 +191,17 @@ fn check_dynamic_key(resource: &ConfigResource, name: &str) -> Result<(), String
     Ok(())
 }
 
+/// Returns the configs whose values are known before the run, and checks the keys of the others.
+fn without_boundaries(
+    resource: &ConfigResource,
+    configs: &[(String, String)],
+) -> Result<Vec<(String, String)>, String> {
+    let (relative, known): (Vec<_>, Vec<_>) =
+        configs.iter().cloned().partition(|(_, value)| Boundary::parse(value).is_some());
+    relative.iter().try_for_each(|(name, _)| check_dynamic_key(resource, name))?;
+    Ok(known)
+}
+
 impl Scenario {
     fn is_streams_group(&self, name: &str) -> bool {
         self.internal_workloads(InternalKind::Streams).any(|load| load.streams_group() == name)
@@ -223,10 +240,12 @@ impl Scenario {
             }
             AdminOperation::Set(topic, configs) => {
                 self.check_topic_name(topic)?;
+                let configs = without_boundaries(&ConfigResource::Topic(topic.clone()), configs)?;
                 configs.iter().try_for_each(|(name, value)| PropertyOwner::Topic.check_used(name, value))
             }
             AdminOperation::SetBroker(id, configs) => {
                 id.iter().try_for_each(check_broker)?;
+                let configs = without_boundaries(&ConfigResource::Broker(*id), configs)?;
                 dynamic::validate(&configs.iter().cloned().collect()).map_err(|error| error.to_string())?;
                 // Unlike a properties file, a step that cordons one broker names the disks of this run.
                 let mut others = configs.iter().filter(|(name, _)| id.is_none() || name != cordon::KEY);

@@ -86,6 +86,7 @@ fn unsupported_part(scenario: &Scenario, step: &TimelineStep, has_program: bool)
         _ if step.clients == ClientSplit::Half => return Some("clients = \"half\"".into()),
         StepAction::Fault(fault) => fault.node == hidden_role || fault.other.as_ref() == Some(&hidden_role),
         StepAction::Restart(selector) => *selector == hidden_role,
+        StepAction::Operation(operation) if operation.has_boundary() => return Some("a boundary of a config".into()),
         StepAction::ServiceFault(_) | StepAction::Operation(_) => false,
     };
     if has_hidden_role {

@@ -240,7 +240,10 @@ impl OperationKind {
             Self::Throttle => {
                 AdminOperation::Throttle(name, (!is_rare).then(|| draws.log_between("to", 0, 256, 8_192)))
             }
-            Self::SetMinIsr => set("min.insync.replicas", draws.between("to", 0, 1, replicas).to_string()),
+            Self::SetMinIsr => {
+                let key = topic_keys::MIN_INSYNC_REPLICAS.name();
+                set(key, changes::near_boundary(draws, key, draws.between("to", 0, 1, replicas).to_string()))
+            }
             Self::SetCleanupPolicy => {
                 set("cleanup.policy", draws.pick("policy", 0, &["delete", "compact", "compact,delete"]).to_string())
             }

@@ -7,6 +7,7 @@
 //! The deadlines of the liveness checks grow with the timeouts: see [`Scenario::failover_allowance`].
 
 pub mod changes;
+pub mod ratios;
 mod table;
 #[cfg(test)]
 mod tests;

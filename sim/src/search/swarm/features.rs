@@ -4,7 +4,9 @@
 use super::{
     DURATION_MS,
     Focus::{self, *},
-    KeyedRng, ORDERS, RECORD_BYTES, millis, shares, transactions,
+    KeyedRng, ORDERS, RECORD_BYTES,
+    configs::ratios,
+    millis, shares, transactions,
 };
 use metadata::image::METADATA_VERSION_RANGE;
 use scenario::{
@@ -76,6 +78,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("lookups", 20, (Storage, 50), lookups),
     ("mirror", 4, (Storage, 8), mirroring),
     ("small-fetches", 40, (Replication, 60), small_fetches),
+    ("kafka-ratios", 15, (Replication, 40), ratios::scale_kafka_timeouts),
 ];
 
 /// Adds the features that the seed draws, and names them in the title.

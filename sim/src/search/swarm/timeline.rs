@@ -8,13 +8,14 @@ use super::{
     draw_strength, millis, senders, with_strength,
 };
 use crate::world::faults;
-use client::PartitionName;
+use client::{PartitionName, admin::ConfigResource};
+use metadata::config::topic_keys;
 use protocol::{
     ids::PartitionIndex,
     topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
 };
 use scenario::{
-    ClientSplit, NodeSelector, Scenario, StepApi, TimeSpan, TimelineStep,
+    AdminOperation, ClientSplit, NodeSelector, Scenario, StepApi, TimeSpan, TimelineStep,
     condition::{Measure, StepCondition},
     fault::{FaultKind, TargetKind},
 };
@@ -31,6 +32,8 @@ const RESTORE_SAFE_FAULTS: [FaultKind; 8] = [
     FaultKind::HeartbeatCut,
     FaultKind::Reset,
 ];
+/// The percentage of operations that wait for the state in which they matter most.
+const MOMENT_PERCENT: u64 = 40;
 /// The period after a restore in which no fault starts, in milliseconds.
 const RESTORE_QUIET_MS: u64 = 10_000;
 
@@ -111,10 +114,30 @@ impl StepDraw<'_> {
     fn operation(&self, kind: OperationKind) -> TimelineStep {
         // Each repetition adds a client's host, of which a long run would get too many.
         let repeats = self.draws.chance("repeats", 0, 15) && millis(self.scenario.duration) <= 3 * super::DURATION_MS.1;
-        TimelineStep {
-            operation: Some(kind.draw(&self.draws, self.scenario, self.at_ms)),
-            every: repeats.then(|| self.time("every", 500, 3_000)),
-            ..self.start()
+        let operation = kind.draw(&self.draws, self.scenario, self.at_ms);
+        let mut step = self.start();
+        if !repeats && self.draws.chance("awaits-moment", 0, MOMENT_PERCENT) {
+            step.when = self.moment_for(&operation).or(step.when);
+        }
+        TimelineStep { operation: Some(operation), every: repeats.then(|| self.time("every", 500, 3_000)), ..step }
+    }
+
+    /// Returns a condition under which an operation has an effect that it lacks in a healthy cluster.
+    fn moment_for(&self, operation: &AdminOperation) -> Option<StepCondition> {
+        // Without faults, the step would wait for ever.
+        self.scenario.timeline.iter().find(|step| step.fault.is_some())?;
+
+        let tp = draw_partition(&self.draws, self.scenario);
+        let replicas = i64::from(self.scenario.replicas(&self.scenario.topics[0]));
+        match operation.config_changes().first() {
+            Some(change) if change.key.starts_with("unclean.") => Some(Measure::Isr(tp).at_most(0)),
+            Some(change) if change.key == topic_keys::MIN_INSYNC_REPLICAS.name() => {
+                Some(Measure::Isr(tp).at_most(replicas - 1))
+            }
+            Some(change) if matches!(change.resource, ConfigResource::Group(_)) => None,
+            // The change reaches the replicas together with their new roles, and one of them may miss it.
+            Some(_) => Some(Measure::LeaderEpoch(tp).changes()),
+            None => matches!(operation, AdminOperation::ElectUncleanly(_)).then(|| Measure::Isr(tp).at_most(0)),
         }
     }
 

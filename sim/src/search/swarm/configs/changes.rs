@@ -4,18 +4,22 @@
 //!
 //! A seed changes just a few keys, so that its changes meet. It may set `log.retention.ms` for all brokers, override that
 //! on one broker and with `retention.ms` of a topic, and then delete one of the three, so that another applies again.
+//!
+//! A seed prefers the keys that its topics already set, because it has the feature that they control. Where a key has
+//! boundaries in the state of the run, most changes take their value from one of them.
 
 use super::{
     KeyedRng, Row,
     table::{CHANGED_GROUP, CHANGED_SERVER, CHANGED_TOPIC, SERVER, SHARE_GROUP, TOPIC},
 };
+use crate::world::has_boundaries;
 use client::admin::ConfigResource;
 use metadata::config::{
     dynamic,
     keys::{self, ConfigKey, ConfigScope, KeyTreatment},
 };
 use protocol::ids::BrokerId;
-use scenario::{AdminOperation, InternalKind, Scenario, TimeSpan};
+use scenario::{AdminOperation, Boundary, InternalKind, Scenario, TimeSpan};
 
 /// The scopes of the keys that a scenario can change.
 pub const ALL_SCOPES: [ConfigScope; 3] = [ConfigScope::Topic, ConfigScope::Broker, ConfigScope::Group];
@@ -23,6 +27,10 @@ pub const ALL_SCOPES: [ConfigScope; 3] = [ConfigScope::Topic, ConfigScope::Broke
 const KEYS_MAX: u64 = 3;
 /// The percentage of changes that delete a config.
 const DELETED_PERCENT: u64 = 30;
+/// The percentage of changes whose value is next to a boundary, if their key has any.
+const BOUNDARY_PERCENT: u64 = 70;
+/// How much more a key weighs if a topic of the scenario sets it.
+const IN_USE_FACTOR: u64 = 4;
 
 /// A key that the search changes. A topic key also stands for the broker key that is its default.
 #[derive(Clone, Copy)]
@@ -80,11 +88,25 @@ pub fn draw(draws: &KeyedRng, scenario: &Scenario, scopes: &[ConfigScope], at_ms
     let count = of_seed.between("changed-keys", 0, 1, KEYS_MAX);
     let nth = draws.between("key", 0, 1, count);
 
-    let weights = Vec::from_iter(changeable(scenario, scopes).into_iter().map(|key| (key.row.weight, key)));
+    let weights = Vec::from_iter(changeable(scenario, scopes).into_iter().map(|key| (key.weight(scenario), key)));
     of_seed.fork("changed-key", nth).weighted("key", &weights).draw_change(draws, scenario, at_ms)
 }
 
+/// Returns a value at or next to one of a key's boundaries, or else the `drawn` one.
+pub fn near_boundary(draws: &KeyedRng, key: &str, drawn: String) -> String {
+    if !has_boundaries(key) || !draws.chance("near-boundary", 0, BOUNDARY_PERCENT) {
+        return drawn;
+    }
+    let percent = draws.between("boundary", 0, 0, 100) as u8;
+    Boundary { percent, offset: *draws.pick("beside-boundary", 0, &[-1, 0, 1]) }.to_string()
+}
+
 impl ChangedKey {
+    fn weight(&self, scenario: &Scenario) -> u64 {
+        let is_in_use = scenario.topics.iter().any(|topic| topic.properties.contains_key(self.row.name));
+        self.row.weight * if is_in_use { IN_USE_FACTOR } else { 1 }
+    }
+
     pub(super) fn draw_change(&self, draws: &KeyedRng, scenario: &Scenario, at_ms: u64) -> AdminOperation {
         let mut resource = self.draw_resource(draws, scenario);
         if draws.chance("deletes", 0, DELETED_PERCENT) {
@@ -96,7 +118,11 @@ impl ChangedKey {
             return AdminOperation::Unset(resource, name.into());
         }
 
-        let configs = vec![(self.name_on(&resource).to_owned(), self.row.value(draws, "change"))];
+        let drawn = self.row.value(draws, "change");
+        // The default of a topic key also applies to the internal topics, which have other boundaries.
+        let is_default = self.scope == ConfigScope::Topic && matches!(resource, ConfigResource::Broker(_));
+        let value = if is_default { drawn } else { near_boundary(draws, self.row.name, drawn) };
+        let configs = vec![(self.name_on(&resource).to_owned(), value)];
         AdminOperation::set(resource, configs)
     }
 
@@ -105,7 +131,7 @@ impl ChangedKey {
             return ConfigResource::Group(draws.pick("group", 0, &groups_with(scenario, self.row.name)).clone());
         }
 
-        if self.scope == ConfigScope::Topic && (self.broker_default().is_none() || draws.chance("of-topic", 0, 40)) {
+        if self.scope == ConfigScope::Topic && (self.broker_default().is_none() || draws.chance("of-topic", 0, 55)) {
             // Most clients and faults concern the first topic.
             let count = if draws.chance("any-topic", 0, 50) { scenario.topics.len() } else { 1 };
             return ConfigResource::Topic(draws.pick("topic", 0, &scenario.topics[..count]).name.clone());
