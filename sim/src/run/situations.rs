@@ -70,6 +70,20 @@ pub(super) fn observed(scenario: &Scenario, causes: &Causes, ledger: &Ledger) ->
     situations
 }
 
+/// Returns the value of [`scenario::open_question::RunFacts::topics_without_leader_crash`].
+pub(super) fn topics_without_leader_crash(causes: &Causes, ledger: &Ledger) -> SortedSet<String> {
+    let image = &ledger.metadata.image;
+    let mut topics: SortedSet<String> = image.topics().map(|topic| topic.name.to_string()).collect();
+    for (tp, partition) in &causes.partitions {
+        let has_followers = image.partition(*tp).is_some_and(|state| state.replicas.len() > 1);
+        let has_crash = causes.faults.values().any(|fault| crashes_leader(fault, &partition.leaderships));
+        if let Some(topic) = image.topic(tp.topic_id).filter(|_| has_followers && has_crash) {
+            topics.remove(&*topic.name);
+        }
+    }
+    topics
+}
+
 /// Returns each crash of the leader of a partition that has followers and a producer without `acks=all`.
 fn crashes_with_weak_acks<'a>(
     scenario: &Scenario,

@@ -54,7 +54,9 @@ impl RunOutcome {
         let omitted_steps = evidence.optional_steps();
         let failure = failure.or_else(|| {
             let unsent = scenario.unsent_poison(|topic, number| meter.has_sent(topic, number));
-            let why = unsent.or_else(|| scenario.limit_without_reader(measured))?;
+            let why = unsent
+                .or_else(|| scenario.limit_without_reader(measured))
+                .or_else(|| scenario.limit_without_reads(measured))?;
             RunEvidence { setup_error: Some(&why), ..evidence }.verdict(scenario)
         });
         let outcomes = measured.outcomes;
@@ -201,6 +203,7 @@ impl Runner {
             scoped: measured.scoped.clone(),
             faults: shared.causes.faults.values().map(|fault| fault.kind).collect(),
             observed: situations::observed(scenario, &shared.causes, ledger),
+            topics_without_leader_crash: situations::topics_without_leader_crash(&shared.causes, ledger),
             idle_steps: self.witnessed.iter().filter_map(|(step, reason)| Some((*step, (*reason)?))).collect(),
             trends: explainer.trends(&measured).questions(&self.disk_usage),
             is_on_kafka: false,

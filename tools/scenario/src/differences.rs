@@ -59,7 +59,7 @@ enum Condition {
     /// This outcome is above 0.
     Outcome(OutcomeName),
     /// Nothing is lost, in the whole run or under a limit that covers a producer without `acks=all`. The difference
-    /// concerns only the topics of such producers.
+    /// concerns only the topics of such producers in which a leader has crashed.
     NoLossWithWeakAcks,
     /// The scenario describes an older version than this.
     Before(KafkaVersion),
@@ -84,7 +84,9 @@ impl Condition {
                 times_ms.any(|time_ms| time_ms < scenario.duration.0.as_millis())
             }
             Self::Outcome(name) => run.outcomes.get(*name) > Some(0),
-            Self::NoLossWithWeakAcks => scenario.weak_producers().any(|load| scenario.was_spared(Lost, load, run)),
+            Self::NoLossWithWeakAcks => {
+                scenario.exposed_producers(run).any(|load| scenario.was_spared(Lost, load, run))
+            }
             Self::Before(version) => scenario.cluster.kafka_version() < *version,
             Self::In(situation) => situation.holds(scenario, run),
         }
@@ -130,9 +132,10 @@ impl Scenario {
         imitates_kafka && conditions.iter().all(|condition| condition.holds(self, run))
     }
 
-    /// Returns the workloads that produce without `acks=all`.
-    fn weak_producers(&self) -> impl Iterator<Item = &Workload> {
-        let producers = self.workloads.iter().filter(|load| load.kind().produces());
+    /// Returns the workloads that produce without `acks=all`, to a topic in which a leader may have crashed.
+    fn exposed_producers<'a>(&'a self, run: &'a RunFacts) -> impl Iterator<Item = &'a Workload> {
+        let is_exposed = |load: &Workload| !run.topics_without_leader_crash.contains(load.topic());
+        let producers = self.workloads.iter().filter(move |load| load.kind().produces() && is_exposed(load));
         producers.filter(|load| load.options(self.cluster.defaults).producer().acks != Acks::All)
     }
 
@@ -145,7 +148,7 @@ impl Scenario {
             }
             let question = OpenQuestion::new(id, row.explain(), remedy).about(outcomes);
             let could_miss = if when.iter().any(|condition| matches!(condition, Condition::NoLossWithWeakAcks)) {
-                let mut topics = self.weak_producers().flat_map(Workload::topics);
+                let mut topics = self.exposed_producers(run).flat_map(Workload::topics);
                 topics.any(|topic| !self.limited_values(Lost, topic, None, run).is_empty())
             } else {
                 self.could_miss(outcomes, bound_ms, &run.outcomes)

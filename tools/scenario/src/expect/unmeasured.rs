@@ -54,6 +54,23 @@ impl Scenario {
         })
     }
 
+    /// Describes a stated limit of the whole run that only readers could have missed, if none of them has started.
+    pub fn limit_without_reads(&self, measured: &Measurements) -> Option<String> {
+        let fates = measured.fates.as_ref()?;
+        if fates.reads.total > 0 || fates.records.total == 0 || self.service().is_some() {
+            return None;
+        }
+        let mut without_readers = self.clone();
+        without_readers.workloads.retain(|load| !load.kind().consumes());
+
+        // A generated scenario has its defaults written out.
+        let is_default = |name: OutcomeName| self.generated.is_some() && name.is_harm();
+        let is_limited = |name: OutcomeName| self.expect.get(name).is_some_and(|bounds| bounds.max.is_some());
+        let mut limited = OutcomeName::ALL.into_iter().filter(|name| is_limited(*name) && !is_default(*name));
+        let key = limited.find(|name| !without_readers.measures(*name))?.key();
+        Some(format!("nothing tested '{key}', because no reader started: let one start, or remove the limit"))
+    }
+
     /// Returns the measurements without the outcomes about owners, if the run has cut short the rebalance for a member
     /// that started in the timeline. That began at `began_at`, in nanoseconds.
     pub fn without_open_rebalances(&self, measured: &Measurements, began_at: u64) -> Option<Measurements> {
@@ -140,6 +157,23 @@ mod tests {
         }
         for tables in ["", "expect.topic.a.lag = 0", "expect.topic.b = { lost = 0, lag = 'any' }"] {
             assert!(!is_untested(tables), "{tables}");
+        }
+    }
+
+    #[test]
+    fn stated_limit_of_run_is_untested_if_no_reader_has_started() {
+        let is_untested = |tables, reads| {
+            let mut measured = zeros();
+            let fates = measured.fates.as_mut().unwrap();
+            fates.records.total = 1;
+            fates.reads.total = reads;
+            parse(tables).limit_without_reads(&measured).is_some()
+        };
+        for tables in ["expect.unread = 0", "expect.read_outage = '1s'", "expect.moved = 0"] {
+            assert_eq!([0, 1].map(|reads| is_untested(tables, reads)), [true, false], "{tables}");
+        }
+        for tables in ["", "expect = { lost = 0, write_outage = '1s', lag = 'any' }"] {
+            assert!(!is_untested(tables, 0), "{tables}");
         }
     }
 

@@ -22,6 +22,8 @@ pub struct RunFacts {
     pub faults: SortedSet<FaultKind>,
     /// The situations that only the events of the run show. The others follow from the scenario and the faults.
     pub observed: SortedSet<Situation>,
+    /// The topics in which no partition with followers has had its leader crash, as far as the run shows that.
+    pub topics_without_leader_crash: SortedSet<String>,
     /// The index of each step whose fault has touched nothing, with the words after "because".
     pub idle_steps: SortedMap<usize, &'static str>,
     /// The open questions about what was still growing when the run ended.

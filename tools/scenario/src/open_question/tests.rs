@@ -163,6 +163,22 @@ fn leader_crash_with_weak_acks_is_open_for_each_topic_with_such_a_producer_and_a
 }
 
 #[test]
+fn leader_crash_with_weak_acks_is_open_only_for_topic_of_that_leader() {
+    let text = "title = 't'\nduration = '9s'\ncluster.defaults = 'kafka'\ntopic = [{ name = 'a' }, { name = 'b' }]
+                expect.topic.a.lost = 'any'
+                workload = [{ kind = 'produce', topic = 'a', properties.acks = 1 },
+                            { kind = 'produce', topic = 'b', properties.acks = 1 }]";
+    let is_open = |without_crash: &str| {
+        let mut run = run_with(FaultKind::Kill, &[Situation::LeaderCrashWithWeakAcks]);
+        run.outcomes.lost = Some(0);
+        run.topics_without_leader_crash.insert(without_crash.to_owned());
+        let questions = Scenario::parse(text).unwrap().questions_about(&run);
+        questions.open.iter().any(|question| question.id == "unreplicated-records")
+    };
+    assert_eq!(["a", "b"].map(is_open), [true, false]);
+}
+
+#[test]
 fn idle_fault_is_open_unless_optional() {
     let run = RunFacts { idle_steps: [(0, "of this")].into_iter().collect(), ..RunFacts::default() };
     let step = |optional| format!("timeline = [{{ at = '1s', fault = 'kill', node = 1, optional = {optional} }}]");
