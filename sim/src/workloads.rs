@@ -71,6 +71,7 @@ mod share;
 mod streams;
 mod tenant;
 mod transactions;
+mod tune;
 mod zombie;
 
 pub(crate) use produce::partition_of_key;
@@ -357,11 +358,11 @@ fn client_id(scenario: &Scenario, index: usize, name: &str) -> Option<String> {
 
 /// Returns whether the invariants see the requests of a workload's clients.
 fn is_observed(workload: &Workload) -> bool {
-    use InternalKind::{Describe, Impostor, InvalidAdmin, Lookup, Mirror, Raw, Resend, Streams, Tenant, Zombie};
+    use InternalKind::{Describe, Impostor, InvalidAdmin, Lookup, Mirror, Raw, Resend, Streams, Tenant, Tune, Zombie};
     let Workload::Internal(internal) = workload else { return true };
     !matches!(
         internal.kind,
-        Raw | Lookup | Describe | InvalidAdmin | Tenant | Zombie | Impostor | Streams | Resend | Mirror
+        Raw | Lookup | Describe | InvalidAdmin | Tenant | Zombie | Impostor | Streams | Resend | Mirror | Tune
     )
 }
 
@@ -599,6 +600,7 @@ impl ClientSpec {
                 acls::run(cluster, &topic.name, tenants.as_deref().unwrap_or_default(), stopping).await
             }
             InternalKind::InvalidAdmin => Box::pin(invalid_admin::run(cluster, self)).await,
+            InternalKind::Tune => Box::pin(tune::run(cluster, self)).await,
             InternalKind::Quotas => quotas::run(cluster, workload, stopping).await,
             InternalKind::Reassign
             | InternalKind::Reconfigure

@@ -341,6 +341,8 @@ impl FollowerProgress {
     ///
     /// Unlike in Kafka, a follower outside the ISR that has restarted with fewer records no longer counts as caught up.
     /// The high watermark would otherwise wait while it fills a new disk, for up to `replica.lag.time.max.ms`.
+    #[mutant("slow-follower-stays-in-isr", before.map(|before| before.fetched_at) => Some(now))]
+    #[mutant("busy-follower-leaves-isr", before.map(|before| before.fetched_at) => None)]
     pub fn on_fetch(&mut self, fetch: &FollowerFetch, leader_end: Offset, now: MonotonicMillis) {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.broker_id == fetch.follower) else {
             return;

@@ -164,6 +164,7 @@ fn resource_key<'a>(requested: &ResourceChanges<'a>) -> (i8, Result<i32, &'a str
     (requested.resource_type, broker_id.ok_or(requested.name))
 }
 
+#[mutant("alter-configs-keeps-omitted", requested.replaces => false)]
 fn alter_one(
     draft: &mut MetadataDraft<'_>,
     requested: &ResourceChanges<'_>,
@@ -305,6 +306,7 @@ fn read_resource(requested: &ResourceChanges<'_>) -> Result<ConfigResource, ApiE
 
 /// Returns the value of a config after the operation, or `None` if it is deleted. APPEND skips items that are already
 /// present, and SUBTRACT ignores absent ones. Both start from the key's default if the config is not set.
+#[mutant("append-repeats-items", present.insert(part) => true)]
 fn apply_op(
     resource: &ConfigResource,
     name: &str,

@@ -357,6 +357,7 @@ fn handle_offline_dirs(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, direc
 }
 
 /// Returns the broker's state after this heartbeat (`BrokerHeartbeatManager.calculateNextBrokerState`).
+#[mutant("shutdown-precedes-new-leaders", sessions.all_applied(image, offset) => true)]
 fn next_state(
     image: &Image,
     sessions: &BrokerSessions,

@@ -260,4 +260,18 @@ pub const ALL: &[Mutant] = &[
         expected: &["failures_are_detected", "fetches_match_log"],
         seeds_max: 300,
     },
+    Mutant {
+        name: "slow-follower-stays-in-isr",
+        source: "KAFKA-1546",
+        about: "each fetch counts as caught up, so a follower that falls ever further behind stays in the ISR",
+        expected: &["failures_are_detected"],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "busy-follower-leaves-isr",
+        source: "KAFKA-4485",
+        about: "only a fetch at the end of the log counts as caught up, so continuous appends push a follower out of the ISR",
+        expected: &["failures_are_detected"],
+        seeds_max: 1000,
+    },
 ];

@@ -315,4 +315,11 @@ pub const ALL: &[Mutant] = &[
         expected: &["deletion_is_allowed"],
         seeds_max: 1000,
     },
+    Mutant {
+        name: "compaction-ignores-min-lag",
+        source: "KIP-58",
+        about: "the cleaner compacts segments that are younger than min.compaction.lag.ms",
+        expected: &["compaction_waits_for_lag"],
+        seeds_max: 1000,
+    },
 ];

@@ -216,4 +216,11 @@ pub const ALL: &[Mutant] = &[
         expected: &["transaction_coordinator_matches_model"],
         seeds_max: 500,
     },
+    Mutant {
+        name: "unanswered-verification-is-final",
+        source: "KAFKA-15459",
+        about: "a leader that cannot verify a transaction for the moment returns an error that ends it",
+        expected: &["appends_match_model"],
+        seeds_max: 1000,
+    },
 ];

@@ -3,6 +3,7 @@
 
 use crate::partition::rejection::AppendRejection;
 use protocol::{error_code::ErrorCode, transaction::TransactionVersion};
+use runtime::mutant;
 
 /// What a client supports, judging by its request version (Kafka's `TransactionSupportedOperation`). The feature level
 /// has no say: brokers and clients learn of its changes at different times.
@@ -55,6 +56,7 @@ pub enum VerificationError {
 impl VerificationError {
     /// Returns the code for a Produce response. `NOT_ENOUGH_REPLICAS` stands for the coordinator's retriable errors,
     /// because every client retries it, and none refreshes its metadata.
+    #[mutant("unanswered-verification-is-final", ErrorCode::NotEnoughReplicas => ErrorCode::InvalidTxnState)]
     pub fn produce_error(self, operation: SupportedOperation) -> ErrorCode {
         match self {
             Self::Replica(rejection) => rejection.error_code(),

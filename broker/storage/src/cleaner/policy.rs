@@ -4,6 +4,7 @@
 
 use crate::config::LogConfig;
 use protocol::ids::{Offset, WallMillis};
+use runtime::mutant;
 
 /// The properties of a segment that the compaction policy uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +96,7 @@ pub(crate) fn cleanable(
 }
 
 /// Returns the base offset of the first segment with a record that is younger than `min.compaction.lag.ms`.
+#[mutant("compaction-ignores-min-lag", now.0.saturating_sub(config.min_compaction_lag_ms) => now.0)]
 fn first_within_min_lag(segments: &[CleanerSegmentInfo], config: &LogConfig, now: WallMillis) -> Option<Offset> {
     if config.min_compaction_lag_ms <= 0 {
         return None;

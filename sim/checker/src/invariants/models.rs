@@ -16,11 +16,13 @@ use collections::SortedMap;
 use protocol::api::ApiKey;
 
 mod appends_match_model;
+mod configs_match_request;
 mod deletions_match_request;
 mod descriptions_match_metadata;
 mod envelopes;
 mod fetches_match_log;
 mod group_coordinator_matches_model;
+mod heartbeats_match_model;
 mod lookups_match_log;
 mod partitions_match_model;
 mod replica_errors;
@@ -48,6 +50,8 @@ pub(super) const ALL: &[Invariant] = &[
     // Controllers
     voters_match_model::INVARIANT,
     partitions_match_model::INVARIANT,
+    heartbeats_match_model::INVARIANT,
+    configs_match_request::INVARIANT,
 ];
 
 /// Kafka's rules for some APIs, and the state on which they depend.

@@ -4,6 +4,7 @@ use super::Invariant;
 
 mod active_faults;
 pub(super) mod compaction_keeps_latest_value;
+mod compaction_waits_for_lag;
 mod copies_miss_no_deletion;
 mod corruption_is_never_served;
 mod damage_is_repaired;
@@ -29,6 +30,7 @@ pub(super) const ALL: &[Invariant] = &[
     epoch_cache_matches_log::INVARIANT,
     deletion_is_allowed::INVARIANT,
     compaction_keeps_latest_value::INVARIANT,
+    compaction_waits_for_lag::INVARIANT,
     unflushed_data_is_recovered::INVARIANT,
     corruption_is_never_served::INVARIANT,
     no_false_corruption_reports::INVARIANT,

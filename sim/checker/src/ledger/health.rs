@@ -34,8 +34,10 @@ use storage::event::LogEvent;
 pub const AFTERMATH_MAX: Duration = Duration::from_secs(11);
 /// How long a process takes to replace a wrong DNS answer, and to try the new address.
 const DNS_AFTERMATH: Duration = Duration::from_millis(1_500);
-/// The time for the delays that every run has: scheduling, disks, retry backoffs and `buggify!`.
-const SLACK: Duration = Duration::from_millis(1_500);
+/// The time for the delays that every run has: scheduling, disks and retry backoffs.
+const SLACK: Duration = Duration::from_millis(750);
+/// The time for the delays that `buggify!` adds to a run with `stress`.
+const STRESS_SLACK: Duration = Duration::from_millis(750);
 /// The waits that are part of ordinary operation, by which a deadline is extended as well.
 const WAITS: [BrokerKey<Duration>; 3] = [
     broker_keys::REPLICA_FETCH_WAIT_MAX_MS,
@@ -49,13 +51,6 @@ const TIMEOUTS: [BrokerKey<Duration>; 3] = [
     broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS,
     broker_keys::BROKER_SESSION_TIMEOUT_MS,
     broker_keys::REPLICA_LAG_TIME_MAX_MS,
-];
-/// The server properties and topic configs that limit the size of a batch.
-const BATCH_LIMITS: [&str; 4] = [
-    broker_keys::LOG_SEGMENT_BYTES.name(),
-    broker_keys::MESSAGE_MAX_BYTES.name(),
-    topic_keys::SEGMENT_BYTES.name(),
-    topic_keys::MAX_MESSAGE_BYTES.name(),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,8 +117,10 @@ impl Disturbance {
 pub struct Health {
     disturbances: Vec<Disturbance>,
     cluster: ClusterSpec,
-    /// The sum of [`WAITS`] and of the network's delays.
+    /// The sum of [`WAITS`].
     waits: Duration,
+    /// The sum of the delays of the network, and of those that `buggify!` adds.
+    delays: Duration,
     /// The longest delay that impairs no link.
     slight_delay_max: Duration,
     /// The longest such delay that a fault has added.
@@ -136,12 +133,12 @@ pub struct Health {
     pub metadata_changed_at: SimTime,
     /// Whether a fault has damaged a file.
     pub has_corruption: bool,
+    /// The nodes on which a fault has damaged any files, and not just batches that the ledger knows.
+    with_corrupt_files: SortedSet<BrokerId>,
     /// Whether a quota has been set.
     pub has_had_quotas: bool,
     /// Whether one of the scenario's topics has been compacted.
     pub compacts: bool,
-    /// The lowest limit on the size of a batch that any node or any of the scenario's topics has had, in bytes.
-    pub batch_limit_min: u64,
     /// When a config last changed.
     pub(super) configured_at: SimTime,
     /// The active controller, and since when it has been.
@@ -178,28 +175,17 @@ impl Health {
         self.replica_lag_max = self.timeout(broker_keys::REPLICA_LAG_TIME_MAX_MS);
         self.allowance = scenario.failover_allowance();
         self.injects_until = if scenario.stress { SimTime::NEVER } else { SimTime::START };
-        self.batch_limit_min = self.lowest_batch_limit_of_nodes();
 
-        let waits: Duration = WAITS.iter().map(|key| self.timeout(*key)).sum();
-        self.waits = waits + DELAYS_MAX * self.delay_max();
+        self.waits = WAITS.iter().map(|key| self.timeout(*key)).sum();
+        self.delays = DELAYS_MAX * self.delay_max() + if scenario.stress { STRESS_SLACK } else { Duration::ZERO };
 
         let shortest_timeout = TIMEOUTS.iter().map(|key| self.timeout(*key)).min();
         self.slight_delay_max = shortest_timeout.expect("`TIMEOUTS` is not empty") / DELAYS_MAX;
     }
 
-    fn lowest_batch_limit_of_nodes(&self) -> u64 {
-        let mut lowest = self.cluster.longest(broker_keys::MESSAGE_MAX_BYTES);
-        for node in self.cluster.nodes() {
-            let properties = self.cluster.properties_of(node);
-            for name in BATCH_LIMITS {
-                if let Some(value) = properties.get(name)
-                    && let Ok(limit) = value.trim().parse::<u64>()
-                {
-                    lowest = lowest.min(limit);
-                }
-            }
-        }
-        lowest
+    /// Returns whether a fault has damaged files of a node without saying which. Any of its logs may be affected.
+    pub fn has_corrupt_files(&self, node: BrokerId) -> bool {
+        self.with_corrupt_files.contains(&node)
     }
 
     /// Returns the longest one-way delay of a link that is not impaired.
@@ -317,7 +303,10 @@ impl Health {
                     Some(delay) => self.added_delay = self.added_delay.max(delay),
                     None => self.begin(Some(*id), DisturbanceKind::Fault(*kind), impairs.clone(), now),
                 }
-                self.has_corruption |= kind.effects().disk == DiskEffect::FilesCorrupted;
+                if kind.effects().disk == DiskEffect::FilesCorrupted {
+                    self.has_corruption = true;
+                    self.with_corrupt_files.extend(impairs.hosts().into_iter().map(BrokerId));
+                }
             }
             ClusterEvent::Corrupted { .. } => self.has_corruption = true,
             ClusterEvent::FaultEnded { id, .. } => {
@@ -385,7 +374,12 @@ impl Health {
 
     /// Returns the time by which every deadline is extended.
     pub fn slack(&self) -> Duration {
-        SLACK + self.waits + DELAYS_MAX * self.added_delay
+        self.commit_slack() + self.waits
+    }
+
+    /// Like [`Self::slack`], for work that needs only the controllers, and so waits for no fetch.
+    pub fn commit_slack(&self) -> Duration {
+        SLACK + self.delays + DELAYS_MAX * self.added_delay
     }
 
     /// Returns when a replica last became a leader or a follower, stopped, or loaded its coordinator.
@@ -421,11 +415,6 @@ impl Health {
                         if name == topic_keys::CLEANUP_POLICY.name() && is_own(topic) =>
                     {
                         self.compacts |= value.is_some_and(|policy| policy.contains("compact"));
-                    }
-                    (ConfigResource::Topic(topic), _) if !is_own(topic) => {}
-                    (_, name) if BATCH_LIMITS.contains(&name) => {
-                        let limit = value.and_then(|value| value.parse().ok());
-                        self.batch_limit_min = self.batch_limit_min.min(limit.unwrap_or(u64::MAX));
                     }
                     _ => {}
                 }

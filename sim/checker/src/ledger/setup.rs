@@ -25,6 +25,8 @@ pub struct RunSetup {
     pub node_properties: SortedMap<BrokerId, Properties>,
     /// Whether the clients write so much that requests may queue behind their records.
     pub has_heavy_load: bool,
+    /// Whether a disk can fill without a fault.
+    pub has_limited_disks: bool,
     /// How much longer than with short timeouts a client may have to wait for a failover.
     pub failover_allowance: Duration,
     /// The hosts of the consumers that take time for each record.
@@ -48,6 +50,7 @@ impl RunSetup {
         let cluster = &scenario.cluster;
         self.untagged_topics = Some(scenario.untagged_topics());
         self.has_heavy_load = scenario.workloads.iter().any(|load| load.is_heavy());
+        self.has_limited_disks = cluster.disk_size.is_some();
         self.timestamp_spread =
             scenario.produce_workloads().map(|load| load.timestamp_spread.0).max().unwrap_or_default();
         self.server_properties = cluster.property_names();

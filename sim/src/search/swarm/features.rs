@@ -78,6 +78,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("lookups", 20, (Storage, 50), lookups),
     ("mirror", 4, (Storage, 8), mirroring),
     ("small-fetches", 40, (Replication, 60), small_fetches),
+    ("tune", 2, (Quorum, 20), tune),
     ("kafka-ratios", 15, (Replication, 40), ratios::scale_kafka_timeouts),
 ];
 
@@ -286,6 +287,14 @@ fn batch_limits(draws: &KeyedRng, scenario: &mut Scenario) {
         properties.set("segment.bytes", 512);
     }
     add_internal(scenario, Resend, LIMITED).rate_per_s = 8;
+}
+
+/// Adds a topic without other clients, whose configs an operator keeps changing.
+fn tune(_: &KeyedRng, scenario: &mut Scenario) {
+    const TUNED: &str = "tuned";
+    add_topic(scenario, TUNED, 1);
+    scenario.topics.last_mut().expect("a topic was added").min_insync_replicas = None;
+    add_internal(scenario, Tune, TUNED).rate_per_s = 6;
 }
 
 fn group(draws: &KeyedRng, scenario: &mut Scenario, topic: &str) {

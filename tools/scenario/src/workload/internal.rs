@@ -68,6 +68,8 @@ pub enum InternalKind {
     Throttle,
     /// Requests changes of voters, reassignments and elections that the controller has to refuse.
     InvalidAdmin,
+    /// Sets, deletes, appends to and replaces some of the topic's configs, also with invalid values or only to validate.
+    Tune,
     /// Commits offsets without joining a group, in every version of OffsetCommit, and fetches them.
     Commit,
     /// Joins a group with any protocol, and commits, fetches and deletes its offsets, often with an outdated identity
@@ -105,7 +107,7 @@ impl InternalKind {
             Self::Tenant | Self::Acls | Self::Quotas | Self::InvalidAdmin | Self::Resend | Self::Streams => true,
             Self::Commit | Self::Impostor | Self::Inspect | Self::Minimal | Self::Zombie => true,
             Self::Recreate | Self::Reassign | Self::Reconfigure | Self::DeleteRecords => true,
-            Self::Grow | Self::Throttle => true,
+            Self::Grow | Self::Throttle | Self::Tune => true,
         }
     }
 
@@ -114,7 +116,7 @@ impl InternalKind {
         match self {
             Self::Recreate | Self::Tenant | Self::Quotas | Self::Commit | Self::Inspect | Self::Lookup => true,
             Self::Describe | Self::InvalidAdmin | Self::Resend | Self::Minimal | Self::Impostor => true,
-            Self::Streams | Self::Zombie => true,
+            Self::Streams | Self::Zombie | Self::Tune => true,
             Self::Reread | Self::Raw | Self::Mirror | Self::Acls => false,
             Self::Reassign | Self::Reconfigure | Self::DeleteRecords | Self::Grow | Self::Throttle => false,
         }

@@ -7,9 +7,9 @@
 //! cause to reject a batch outside a transaction. The workloads `raw` and `tenant` provoke errors on purpose, so their
 //! requests are not checked.
 //!
-//! A cause need only be possible, and some are broad. For example, corruption anywhere in the cluster justifies
-//! `CORRUPT_MESSAGE` in any response but that to Produce. A code that the table lists as an ordinary answer of an API
-//! needs no cause there. No cause justifies one of the [`fatal`] errors.
+//! A cause need only be possible, and some are broad. For example, any fault of a broker justifies its
+//! `NOT_COORDINATOR`. A code that the table lists as an ordinary answer of an API needs no cause there: mostly a reference
+//! model judges it. No cause justifies one of the [`fatal`] errors.
 
 mod causes;
 mod fatal;
@@ -104,20 +104,17 @@ mod tests {
         event::ClusterEvent,
         invariants::fixture::{
             Fixture, assert_violation, assignment, classic_heartbeat, classic_join, classic_sync, consumer_join,
-            elected, in_sync, init_producer_id, list_groups, list_offsets, messages, orders, producer, timed_batch,
-            transaction, unknown_member,
+            elected, in_sync, init_producer_id, list_groups, list_offsets, messages, orders, producer, transaction,
+            unknown_member,
         },
         time::SECOND,
     };
     use broker_events::{DirectoryAction, ReplicaEvent};
     use groups::record::Record;
-    use metadata::{config::Properties, record::ConfigResource};
+    use metadata::config::Properties;
     use protocol::messages::{
-        GroupId, JoinGroupRequest, JoinGroupResponse, OffsetFetchRequest, OffsetFetchResponse, ProduceRequest,
-        ProduceResponse, SyncGroupRequest, SyncGroupResponse,
-        produce_request::{PartitionProduceData, TopicProduceData},
-        produce_response::{PartitionProduceResponse, TopicProduceResponse},
-        topic_name,
+        GroupId, JoinGroupRequest, JoinGroupResponse, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest,
+        SyncGroupResponse,
     };
     use protocol::topic_name::OFFSETS_TOPIC;
     use protocol::{
@@ -162,28 +159,13 @@ mod tests {
     }
 
     #[test]
-    fn check_allows_invalid_timestamp_only_beyond_limits_of_topic() {
-        let verdict = |lead_ms: i64| {
-            let topic = || ConfigResource::Topic("orders".into());
-            let fixture = leading()
-                .configure(topic(), "message.timestamp.before.max.ms", Some("20000"))
-                .configure(topic(), "message.timestamp.after.max.ms", Some("10000"))
-                .wait(55);
-            let now_ms = fixture.ledger.setup.start_date_ms + 60_000;
-
-            let data = PartitionProduceData::default().with_records(Some(timed_batch(0, now_ms + lead_ms).into()));
-            let sent = TopicProduceData::default().with_name(topic_name("orders")).with_partition_data(vec![data]);
-            let request = ProduceRequest::default().with_acks(-1).with_topic_data(vec![sent]);
-            let rejected = PartitionProduceResponse::default().with_error_code(ErrorCode::InvalidTimestamp.code());
-            let result = TopicProduceResponse::default().with_name(topic_name("orders"));
-            let response =
-                ProduceResponse::default().with_responses(vec![result.with_partition_responses(vec![rejected])]);
-            fixture.exchange(1, messages(9, &request, Some(response))).verdict
+    fn check_allows_corrupt_message_only_from_damaged_replica() {
+        let verdict = |broker| {
+            let corrupted = ClusterEvent::Corrupted { broker, partition: orders(), offset: Offset(0) };
+            leading().inject(corrupted).exchange(1, list_offsets(ErrorCode::CorruptMessage, -1)).verdict
         };
-        assert_eq!([-21_000, 11_000].map(verdict), [Ok(()), Ok(())]);
-        for lead_ms in [-18_000, 0, 8_000] {
-            assert_violation(verdict(lead_ms), "got INVALID_TIMESTAMP");
-        }
+        assert_eq!(verdict(1), Ok(()));
+        assert_violation(verdict(2), "got CORRUPT_MESSAGE");
     }
 
     #[test]

@@ -10,6 +10,7 @@
 //! | [`topic_rules`] | Does the topic's configuration admit a batch, and in which form is it stored? |
 //! | [`produce`] | Is a batch appended, a duplicate, or rejected? |
 //! | [`markers`] | The same for a transaction marker |
+//! | [`verifications`] | May a batch get the refusal of its transaction coordinator? |
 //! | [`describe`] | Is the state right that a replica reports, or has when it becomes the leader? |
 //!
 //! A batch is judged when it is appended, and again at its response. With `acks=0` there is only the former.
@@ -22,6 +23,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod topic_rules;
+mod verifications;
 
 use super::ReferenceModel;
 use crate::{
@@ -47,7 +49,7 @@ pub const INVARIANT: Invariant = Invariant {
 };
 
 /// The errors that leave open whether the batch is in the log. `errors_are_justified` judges those of well-behaved
-/// clients, and [`produce`] rules out `NOT_LEADER_OR_FOLLOWER` from a steady leader.
+/// clients, and [`produce`] rules out `NOT_LEADER_OR_FOLLOWER` and `KAFKA_STORAGE_ERROR` from a steady leader.
 const UNAVAILABLE: [ErrorCode; 4] = [
     ErrorCode::NotLeaderOrFollower,
     ErrorCode::RequestTimedOut,
@@ -85,6 +87,7 @@ struct AppendModel {
     rules: topic_rules::RulesCache,
     unappended: produce::UnappendedBatches,
     decisions: markers::AppendedDecisions,
+    refusals: verifications::Refusals,
 }
 
 /// The batches or the markers of one request, in the order of its response.
@@ -95,7 +98,8 @@ struct PendingWrites {
 }
 
 impl ReferenceModel for AppendModel {
-    const APIS: &[ApiKey] = &[api::PRODUCE, api::WRITE_TXN_MARKERS, api::DESCRIBE_PRODUCERS];
+    const APIS: &[ApiKey] =
+        &[api::PRODUCE, api::WRITE_TXN_MARKERS, api::DESCRIBE_PRODUCERS, api::ADD_PARTITIONS_TO_TXN];
     type Expected = PendingWrites;
 
     fn before_poll(&mut self, ledger: &Ledger, request: &ServedRequest, pending: &mut PendingWrites) {
@@ -104,6 +108,7 @@ impl ReferenceModel for AppendModel {
         }
         self.expect_batches(ledger, request, &mut pending.batches);
         self.expect_markers(ledger, request, &mut pending.markers);
+        self.refusals.note_markers(ledger, request);
     }
 
     fn observe(
@@ -140,7 +145,8 @@ impl ReferenceModel for AppendModel {
         if request.is_mirror_append() {
             return Ok(());
         }
-        produce::judge_response(ledger, request, &pending.batches)?;
+        self.refusals.note_response(ledger, request);
+        produce::judge_response(ledger, request, &pending.batches, &self.refusals)?;
         markers::judge_response(request, &pending.markers)?;
         self.judge_description(ledger, request)
     }

@@ -19,7 +19,7 @@ mod sessions;
 
 use super::{
     ReferenceModel,
-    replica_errors::{EXCUSED_READ_ERRORS, is_steady},
+    replica_errors::{UNAVAILABLE, must_be_available},
 };
 use crate::{
     invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
@@ -84,10 +84,10 @@ impl PartitionFetch {
         }
     }
 
-    /// Returns whether `NOT_LEADER_OR_FOLLOWER` is wrong. A follower may always turn a consumer away.
-    fn must_be_served(&self, ledger: &Ledger, fetcher: Fetcher) -> bool {
+    /// Returns whether one of [`UNAVAILABLE`] is wrong. A follower may always turn a consumer away.
+    fn must_be_served(&self, ledger: &Ledger, fetcher: Fetcher, code: ErrorCode) -> bool {
         let Some(log) = self.asked.key.find_log(ledger, fetcher.broker) else { return false };
-        log.is_leader() && is_steady(ledger, log, fetcher.received_at) && !fetcher.may_be_stale(ledger)
+        log.is_leader() && must_be_available(ledger, log, fetcher.received_at, code) && !fetcher.may_be_stale(ledger)
     }
 
     fn check_entry(&self, ledger: &Ledger, fetcher: Fetcher, entry: &PartitionData) -> Result<(), String> {
@@ -99,8 +99,8 @@ impl PartitionFetch {
             | ErrorCode::OffsetOutOfRange => true,
             // To a follower it says that the replica was busy.
             ErrorCode::OffsetNotAvailable => fetcher.follower.is_none(),
-            ErrorCode::NotLeaderOrFollower => self.must_be_served(ledger, fetcher),
-            _ if EXCUSED_READ_ERRORS.contains(&code) => false,
+            ErrorCode::TopicAuthorizationFailed => false,
+            _ if UNAVAILABLE.contains(&code) => self.must_be_served(ledger, fetcher, code),
             _ => return Err(format!("returns {code}, which no fetch may get")),
         };
         if !is_judged || self.had_no_role && !(code.is_none() && fetcher.needs_leader) {

@@ -23,7 +23,7 @@ mod timestamps;
 
 use super::{
     ReferenceModel,
-    replica_errors::{EXCUSED_READ_ERRORS, is_steady},
+    replica_errors::{UNAVAILABLE, must_be_available},
 };
 use crate::{
     invariants::{EventKind, ExemptionScope, Invariant, Ledger},
@@ -286,10 +286,10 @@ impl Lookups {
         let actual = match ErrorCode::from_wire(error_code) {
             ErrorCode::None => found,
             code if JUDGED_ERRORS.contains(&code) => Answer::Error(code),
-            code if EXCUSED_READ_ERRORS.contains(&code) => return Ok(()),
-            code @ ErrorCode::NotLeaderOrFollower => {
+            ErrorCode::TopicAuthorizationFailed => return Ok(()),
+            code if UNAVAILABLE.contains(&code) => {
                 let log = ServedLog::find_by_name(ledger, request.node, topic, index);
-                if !log.is_some_and(|log| is_steady(ledger, log, request.received_at)) {
+                if !log.is_some_and(|log| must_be_available(ledger, log, request.received_at, code)) {
                     return Ok(());
                 }
                 Answer::Error(code)

@@ -2,8 +2,7 @@
 //!
 //! `errors_are_justified` sees only well-behaved clients, and those ask few of the possible questions. If the models
 //! left all errors to it, a broker could refuse every lookup of the largest timestamp. So a model accepts an error that
-//! it has not predicted only if it is listed, as in [`EXCUSED_READ_ERRORS`], or if it is `NOT_LEADER_OR_FOLLOWER` from
-//! a replica that is not [steady](is_steady).
+//! it has not predicted only if it is a denial, or one of [`UNAVAILABLE`] from a replica that is not [steady](is_steady).
 
 use crate::{
     ledger::{Ledger, ServedLog},
@@ -11,23 +10,31 @@ use crate::{
 };
 use protocol::error_code::ErrorCode;
 
-/// The errors of a read whose causes the models do not check.
-pub(super) const EXCUSED_READ_ERRORS: [ErrorCode; 4] = [
+/// The errors with which a replica says that it cannot serve a request now.
+pub(super) const UNAVAILABLE: [ErrorCode; 4] = [
+    ErrorCode::NotLeaderOrFollower,
     ErrorCode::KafkaStorageError,
     ErrorCode::UnknownTopicOrPartition,
     ErrorCode::UnknownTopicId,
-    ErrorCode::TopicAuthorizationFailed,
 ];
 
+/// Returns whether a replica has no reason for one of [`UNAVAILABLE`], if its role lets it serve the request.
+pub(super) fn must_be_available(ledger: &Ledger, log: ServedLog<'_>, received_at: SimTime, code: ErrorCode) -> bool {
+    // `errors_are_justified` judges the errors of the object store.
+    let may_lack_storage = ledger.is_tiered(log.tp) || ledger.setup.has_limited_disks;
+    is_steady(ledger, log, received_at) && !(code == ErrorCode::KafkaStorageError && may_lack_storage)
+}
+
 /// Returns whether a replica has kept its role and its log, undisturbed, since a request arrived.
-pub(super) fn is_steady(ledger: &Ledger, log: ServedLog<'_>, received_at: SimTime) -> bool {
+fn is_steady(ledger: &Ledger, log: ServedLog<'_>, received_at: SimTime) -> bool {
     let health = &ledger.health;
     let role_changed_at = health.role_changed_at(log.broker, log.tp);
 
     // A replica reports its role before the handlers can find it.
     let has_new_role = received_at < role_changed_at + SECOND;
     // A log that a fault has taken offline stays so after the fault, and reports no further role.
-    let may_have_failed = health.running_since(log.broker) > role_changed_at || health.has_corruption;
+    let may_have_failed = health.running_since(log.broker) > role_changed_at
+        || ledger.availability().may_have_been_damaged(log.broker, log.tp);
     // A read fails if its log is moved or truncated meanwhile, or if a follower takes its leader's producer state.
     let may_be_rewritten =
         health.log_rewritten_at(log.broker, log.tp) >= received_at || !log.is_leader() && ledger.now > received_at;

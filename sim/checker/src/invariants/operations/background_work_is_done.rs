@@ -13,8 +13,8 @@
 //! - flushes, retention, compaction and expiry, after a fault of any clock;
 //! - retention, compaction and expiry, if a user's service takes part in the run;
 //! - compaction of a log that was ever corrupt, and compaction, pruning and expiry in a partition that has lost records;
-//! - replication under a heavy load, after any corruption, or while more replicas have failed than the partition can
-//!   spare;
+//! - replication under a heavy load, from or to a corrupt replica or a broker with damaged files, or while more replicas
+//!   have failed than the partition can spare;
 //! - a follower's return to the ISR while replication is throttled.
 
 mod coordinators;
@@ -120,7 +120,7 @@ fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage,
             true => continue,
         };
         if ledger.setup.has_heavy_load
-            || ledger.health.has_corruption
+            || [leader, id].iter().any(|broker| ledger.health.has_corrupt_files(*broker))
             || ledger.guarantees.is_exposed(tp)
             || !ledger.metadata.image.is_active(id)
         {
@@ -129,6 +129,7 @@ fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage,
         let since = ledger
             .availability()
             .leading_since(leader, tp)
+            .max(ledger.availability().intact_since(id, tp))
             .max(ledger.availability().deciding_since(&[leader, id], BrokerId(-1)));
         due.push((((id, tp), what, position.0), since, SECOND + reconnection_time(ledger)));
     }

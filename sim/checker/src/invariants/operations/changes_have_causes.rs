@@ -1,13 +1,13 @@
 //! Pure. Nothing that costs clients time or state happens without a request, a timeout or a fault that explains it.
 //!
-//! - A topic and its configs stay until an admin request changes them. `partitions_match_model` covers its replicas.
+//! - A topic stays until an admin request deletes it. Two reference models cover its replicas and its configs.
 //! - A broker stays unfenced, a follower stays in the ISR, and a leader makes way only for the preferred one.
 //! - [`coordinators`] has the rules for groups.
 //! - A producer without idempotence writes a record twice only after a request has failed. `errors_are_justified`
 //!   requires a cause for that failure, and for the removal of a member and the rebalance of a classic group.
 //!
-//! Causes are matched loosely. A pending admin request explains any change of its kind, to any topic. With the `tenant`
-//! workload or a user's service, all changes to topics count as requested. A heavy load explains any fencing, and a
+//! Causes are matched loosely. A pending DeleteTopics request explains the deletion of any topic. With the `tenant`
+//! workload or a user's service, all deletions count as requested. A heavy load explains any fencing, and a
 //! broker that has ever had a fault may be removed from an ISR by the controller.
 
 mod coordinators;
@@ -19,14 +19,9 @@ use crate::time::{SECOND, SimTime};
 use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
 use collections::{SortedMap, SortedSet};
-use metadata::{
-    config::{broker_keys, mirror},
-    event::ControllerEvent,
-    image::Image,
-    record::{ConfigResource, Record},
-};
+use metadata::{config::broker_keys, event::ControllerEvent, image::Image, record::Record};
 use protocol::{
-    api::{self, ApiKey},
+    api,
     error_code::ErrorCode,
     ids::{BrokerId, TopicPartition},
 };
@@ -35,8 +30,7 @@ use std::time::Duration;
 /// Detects changes of the cluster that nothing has asked for.
 pub const INVARIANT: Invariant = Invariant {
     name: "changes_have_causes",
-    description: "nothing is reconfigured, fenced, removed or duplicated without a request, a timeout or \
-                  a fault",
+    description: "nothing is deleted, fenced, removed or duplicated without a request, a timeout or a fault",
     ..Invariant::stateful::<ChangesHaveCauses>(&[
         EventKind::Replica,
         EventKind::Fetch,
@@ -48,14 +42,11 @@ pub const INVARIANT: Invariant = Invariant {
     ])
 };
 
-/// The APIs that change a topic.
-const ADMIN_APIS: [ApiKey; 2] = [api::INCREMENTAL_ALTER_CONFIGS, api::DELETE_TOPICS];
-
 #[derive(Default)]
 struct ChangesHaveCauses {
     coordinators: coordinators::CoordinatorCauses,
-    /// The number of requests of each of [`ADMIN_APIS`] that may still take effect.
-    undecided: SortedMap<ApiKey, u32>,
+    /// The number of DeleteTopics requests that may still take effect.
+    undecided_deletions: u32,
     /// Whether a tenant has sent a request. These are no exchanges.
     has_tenants: bool,
     /// Whether the simulator has begun to stop nodes, at the end of the run.
@@ -80,25 +71,18 @@ impl ChangesHaveCauses {
         match exchange.stage() {
             RequestStage::TimedOut => self.failed_at = ledger.now,
             _ if exchange.is(&[api::PRODUCE]) && has_error(|code| !code.is_none()) => self.failed_at = ledger.now,
-            _ if !exchange.is(&ADMIN_APIS) || has_error(is_unknown) => {}
-            RequestStage::Sent => *self.undecided.entry(exchange.api.key).or_default() += 1,
-            RequestStage::Answered(_) => *self.undecided.entry(exchange.api.key).or_insert(1) -= 1,
+            _ if !exchange.is(&[api::DELETE_TOPICS]) || has_error(is_unknown) => {}
+            RequestStage::Sent => self.undecided_deletions += 1,
+            RequestStage::Answered(_) => self.undecided_deletions -= 1,
         }
     }
 
     /// Describes what a metadata record changes without a cause.
     fn uncaused(&self, ledger: &Ledger, record: &Record, before: &Image) -> Option<String> {
-        let is_requested = |api| self.has_tenants || ledger.setup.has_service() || self.undecided.get(&api) > Some(&0);
         let tp = match record {
-            // The requests of a copier are no exchanges, and only they have this value.
-            Record::Config { value: Some(value), .. } if value == mirror::PROMOTED => return None,
-            Record::Config { resource: ConfigResource::Topic(topic), name, .. } => {
-                let is_new = before.topic_by_name(topic)?.partition_count() == 0;
-                return (!is_new && !is_requested(api::INCREMENTAL_ALTER_CONFIGS))
-                    .then(|| format!("{name} of {topic} changes"));
-            }
             Record::RemoveTopic { topic_id } => {
-                return (!is_requested(api::DELETE_TOPICS)).then(|| format!("topic {topic_id} is deleted"));
+                let is_requested = self.has_tenants || ledger.setup.has_service() || self.undecided_deletions > 0;
+                return (!is_requested).then(|| format!("topic {topic_id} is deleted"));
             }
             Record::PartitionChange { topic_id, partition, .. } => {
                 TopicPartition { topic_id: *topic_id, partition: *partition }
@@ -137,9 +121,6 @@ impl ChangesHaveCauses {
     fn may_shrink(&self, ledger: &Ledger, (leader, tp, follower): (BrokerId, TopicPartition, BrokerId)) -> bool {
         let (shortest, longest) = ledger.setup.property_range(broker_keys::REPLICA_LAG_TIME_MAX_MS.in_millis());
         let Some(Some(caught_up_at)) = self.caught_up.get(&(leader, tp, follower)) else { return true };
-        if ledger.clocks.are_exact() && ledger.now + Duration::from_millis(1) < *caught_up_at + config_span(shortest) {
-            return false;
-        }
         let silence = ledger.setup.property_range(broker_keys::REPLICA_FETCH_WAIT_MAX_MS).1 + margin(ledger);
         let since = ledger
             .availability()
@@ -147,7 +128,7 @@ impl ChangesHaveCauses {
             .max(ledger.health.metadata_changed_at);
         self.is_ending
             || ledger.setup.has_heavy_load
-            || ledger.health.has_corruption
+            || [leader, follower].iter().any(|id| ledger.availability().may_have_been_damaged(*id, tp))
             || silence >= config_span(shortest)
             || since + 2 * config_span(longest) + ledger.health.slack() >= ledger.now
             || ledger.health.undisturbed_since(&[leader, follower]) >= *caught_up_at
@@ -236,13 +217,6 @@ mod tests {
             cluster().groups(0, 0, vec![epoch(1)]).groups(1, 0, vec![epoch(2)]).verdict,
             "readers rebalances",
         );
-    }
-
-    #[test]
-    fn check_fails_when_topic_config_changes_without_request() {
-        let resource = ConfigResource::Topic("orders".into());
-        let config = Record::Config { resource, name: "retention.ms".into(), value: Some("1".into()) };
-        assert_violation(cluster().record(config).verdict, "retention.ms of orders changes");
     }
 
     #[test]

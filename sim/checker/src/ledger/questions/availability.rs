@@ -77,6 +77,11 @@ impl<'a> Availability<'a> {
         repaired_at.max(ledger.health.undisturbed_since(&[broker]))
     }
 
+    /// Returns whether a fault may have damaged a replica's files at any time.
+    pub fn may_have_been_damaged(self, broker: BrokerId, tp: TopicPartition) -> bool {
+        self.ledger.corruption.was_corrupt(broker, tp) || self.ledger.health.has_corrupt_files(broker)
+    }
+
     /// Returns since when a partition's leader and ISR have been able to commit records, or [`SimTime::NEVER`].
     pub fn committing_since(self, tp: TopicPartition) -> SimTime {
         let ledger = self.ledger;

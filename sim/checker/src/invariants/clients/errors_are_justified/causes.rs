@@ -8,7 +8,7 @@ use crate::{
 };
 use collections::SortedMap;
 use groups::record::{CurrentAssignmentValue, Record, ShareRecord};
-use metadata::config::{broker_keys, topic_keys};
+use metadata::config::broker_keys;
 use metadata::image::Image;
 use protocol::{
     api::{self, ApiKey},
@@ -107,12 +107,10 @@ impl<'a> ErrorResponse<'a> {
             Cause::NoSuchTopic => self.lacks_topic(),
             Cause::NewMetadata => self.has_new_metadata(),
             Cause::BrokerDisturbed => ledger.health.undisturbed_since(&[exchange.broker]) >= from,
-            Cause::Corruption => ledger.health.has_corruption && !exchange.is(&[api::PRODUCE]),
+            Cause::Corruption => !exchange.is(&[api::PRODUCE]) && self.may_read_damaged_log(),
             Cause::StoreFault => ledger.objects.healthy_since() > from && self.may_need_object_store(),
             Cause::MirrorLacksManifest => ledger.objects.healthy_since() > from && self.writes_to_tiered_mirror(),
-            Cause::OversizedBatch => self.may_be_oversized(),
             Cause::CompactedTopic => exchange.is(&[api::PRODUCE]) && ledger.health.compacts,
-            Cause::UntimelyBatch => self.may_be_untimely(),
             Cause::Rebalance => self.may_rebalance(),
             Cause::MemberRemoved => self.may_be_removed(),
             Cause::StaticMember => exchange.request().find_text(&["group_instance_id", "instance_id"]).is_some(),
@@ -259,12 +257,9 @@ impl<'a> ErrorResponse<'a> {
         self.share_key().is_some_and(|it| self.ledger.shares.replaced.contains(&*it.group_id))
     }
 
-    /// The limit applies after the leader has converted the batch to the topic's `compression.type`.
-    fn may_be_oversized(&self) -> bool {
-        batch(self.exchange, &self.entry).is_some_and(|(it, _)| {
-            let may_expand = it.record_count > 1 && it.compression() != Some(protocol::compression::Compression::None);
-            may_expand || it.size() as u64 * 9 / 8 > self.ledger.health.batch_limit_min
-        })
+    fn may_read_damaged_log(&self) -> bool {
+        let Self { ledger, exchange, .. } = *self;
+        self.served().flatten().is_some_and(|tp| ledger.availability().may_have_been_damaged(exchange.broker, tp))
     }
 
     fn may_group_be_full(&self) -> bool {
@@ -280,26 +275,6 @@ impl<'a> ErrorResponse<'a> {
         let (classic_limit, _) = ledger.setup.property_range(broker_keys::GROUP_MAX_SIZE);
         let (consumer_limit, _) = ledger.setup.property_range(broker_keys::GROUP_CONSUMER_MAX_SIZE);
         others >= classic_limit.min(consumer_limit)
-    }
-
-    /// The leader has read its clock at some time during the request. `appends_match_model` knows when.
-    fn may_be_untimely(&self) -> bool {
-        let Self { ledger, exchange, entry, from, .. } = *self;
-        let Some((header, _)) = batch(exchange, &entry) else { return false };
-        let Some(tp) = entry.partition_in(&ledger.metadata.image) else { return false };
-
-        let error = ledger.clocks.error(exchange.broker, from, ledger.now);
-        let true_date_ms = |at: SimTime| ledger.setup.start_date_ms + at.since_start().as_millis() as i64;
-        let age_ms = true_date_ms(ledger.now) + error.ahead_ms as i64 - header.base_timestamp.0;
-        let lead_ms = header.max_timestamp.0 - true_date_ms(from) + error.behind_ms as i64;
-        let distances = [
-            (age_ms, topic_keys::MESSAGE_TIMESTAMP_BEFORE_MAX_MS),
-            (lead_ms, topic_keys::MESSAGE_TIMESTAMP_AFTER_MAX_MS),
-        ];
-        distances.into_iter().any(|(distance_ms, key)| {
-            let distance = Duration::from_millis(distance_ms.max(0).unsigned_abs());
-            ledger.configs().all_topic_values(tp.topic_id, key).into_iter().any(|limit| distance >= limit)
-        })
     }
 
     /// A leader also drops a share partition that is unused and has no locks.

@@ -45,14 +45,10 @@ pub(super) enum Cause {
     StoreFault,
     /// The request writes to a tiered mirror, whose leader a fault of the store may have kept from reading the manifest.
     MirrorLacksManifest,
-    /// A fault has damaged data on the broker's disks, or has made them fail.
+    /// A fault has damaged the broker's replica of the partition.
     Corruption,
-    /// The batch is larger than some topic has allowed.
-    OversizedBatch,
     /// A topic is compacted, and rejects records without a key.
     CompactedTopic,
-    /// A timestamp of the batch is further from the leader's clock than the topic allows (KIP-937).
-    UntimelyBatch,
     /// The members of the group, or its topics, have changed.
     Rebalance,
     /// The member has left, or one of its timeouts may have expired.
@@ -147,9 +143,9 @@ const CAUSES: &[(&[E], &[Cause])] = &[
         ],
     ),
     (&[E::CorruptMessage], &[Corruption]),
-    (&[E::MessageTooLarge, E::RecordListTooLarge], &[OversizedBatch]),
+    // `appends_match_model` knows the limits that the leader has applied.
+    (&[E::MessageTooLarge, E::RecordListTooLarge, E::InvalidTimestamp], &[AnswerOf(&[api::PRODUCE])]),
     (&[E::InvalidRecord], &[CompactedTopic]),
-    (&[E::InvalidTimestamp], &[UntimelyBatch]),
     (
         &[E::FetchSessionIdNotFound, E::InvalidFetchSessionEpoch, E::FetchSessionTopicIdError],
         &[AnswerOf(&[api::FETCH])],

@@ -13,18 +13,22 @@
 //! | Is larger than a segment | `RECORD_LIST_TOO_LARGE` |
 //! | Is any other | Appends it |
 //!
-//! Two more answers are allowed. A batch that would open a transaction may get its coordinator's refusal (KIP-890). And
-//! an unknown producer's batch may be out of order if it overtakes one that this leader has not appended
+//! Two more answers are allowed. A batch that would open a transaction may fail its [verification](super::verifications).
+//! And an unknown producer's batch may be out of order if it overtakes one that this leader has not appended
 //! (`VerificationStateEntry.lowestSequence`).
 
 use super::{
     AppendModel, Outcome, ReplicaId, allow, expect_one_of, judge_error,
     state::{ProducerPosition, ProducerView, sequence_plus},
     topic_rules::{NO_TIMESTAMP, TopicRules, Validation},
+    verifications::{FINAL_ERRORS, Refusals},
     wall_clock,
 };
 use crate::{
-    invariants::{Ledger, models::replica_errors::is_steady},
+    invariants::{
+        Ledger,
+        models::replica_errors::{UNAVAILABLE, must_be_available},
+    },
     ledger::{Batch, ServedLog, ServedRequest},
 };
 use bytes::Bytes;
@@ -66,6 +70,8 @@ pub(super) struct PendingBatch {
 
     /// Whether the leader may append the batch now.
     may_append: bool,
+    /// Whether it may have asked the coordinator of the transaction.
+    may_be_verified: bool,
     /// What it may have done in any poll so far.
     allowed: Vec<Outcome>,
     appended: Option<Batch>,
@@ -284,19 +290,24 @@ impl PendingBatch {
         }
     }
 
-    /// Allows the coordinator's errors, in the form that a client of this version understands
+    /// Allows the coordinator's retriable errors, in the form that a client of this version understands
     /// (`ReplicaManager.handleProduceAppend`, `AddPartitionsToTxnManager`).
     fn allow_failed_verification(&mut self) {
-        self.allow_error(ErrorCode::InvalidProducerEpoch);
-        self.allow_error(ErrorCode::InvalidProducerIdMapping);
-        self.allow_error(ErrorCode::InvalidTxnState);
+        self.may_be_verified = true;
         self.allow_error(ErrorCode::NotEnoughReplicas);
-        if self.version >= ABORTABLE_SINCE {
-            self.allow_error(ErrorCode::TransactionAbortable);
-        }
         if self.version >= TRANSACTION_V2_SINCE {
             self.allow_error(ErrorCode::ConcurrentTransactions);
         }
+    }
+
+    /// Returns whether the batch's verification has ended with this error, which is final.
+    fn is_refusal(&self, ledger: &Ledger, served: &ServedRequest, refusals: &Refusals, code: ErrorCode) -> bool {
+        let Some((tp, header)) = self.tp.zip(self.header).filter(|_| self.may_be_verified) else { return false };
+        let is_known = code != ErrorCode::TransactionAbortable || self.version >= ABORTABLE_SINCE;
+        FINAL_ERRORS.contains(&code)
+            && is_known
+            && self.appended.is_none()
+            && refusals.explains(ledger, served, (tp, header.producer_id), code)
     }
 
     fn expect_append(&mut self, rules: &TopicRules) {
@@ -312,12 +323,12 @@ impl PendingBatch {
         }
     }
 
-    /// Returns whether `NOT_LEADER_OR_FOLLOWER` is wrong. `buggify!` injects it at the start of a transaction.
-    fn must_be_served(&self, ledger: &Ledger, served: &ServedRequest) -> bool {
+    /// Returns whether one of [`UNAVAILABLE`] is wrong. `buggify!` injects one at the start of a transaction.
+    fn must_be_served(&self, ledger: &Ledger, served: &ServedRequest, code: ErrorCode) -> bool {
         let Some(log) = self.tp.and_then(|tp| ServedLog::find(ledger, served.node, tp)) else { return false };
         let is_transactional = self.header.as_ref().is_some_and(BatchHeader::is_transactional);
         let may_be_injected = is_transactional && served.received_at <= ledger.health.injects_until;
-        log.is_leader() && is_steady(ledger, log, served.received_at) && !may_be_injected
+        log.is_leader() && must_be_available(ledger, log, served.received_at, code) && !may_be_injected
     }
 
     fn judge_named_records(&self, code: ErrorCode, result: &PartitionProduceResponse) -> Result<(), String> {
@@ -331,13 +342,21 @@ impl PendingBatch {
         if is_right { Ok(()) } else { Err(format!("returns {code}, and names the wrong records {named:?}")) }
     }
 
-    fn judge(&self, ledger: &Ledger, served: &ServedRequest, result: &PartitionProduceResponse) -> Result<(), String> {
+    fn judge(
+        &self,
+        ledger: &Ledger,
+        served: &ServedRequest,
+        refusals: &Refusals,
+        result: &PartitionProduceResponse,
+    ) -> Result<(), String> {
         let code = ErrorCode::from_wire(result.error_code);
-        if code == ErrorCode::NotLeaderOrFollower && self.must_be_served(ledger, served) {
+        if UNAVAILABLE.contains(&code) && self.must_be_served(ledger, served, code) {
             return Err(format!("returns {code}, but is the undisturbed leader"));
         }
         if code != ErrorCode::None {
-            judge_error(code, self.appended.is_some(), &self.allowed)?;
+            if !self.is_refusal(ledger, served, refusals, code) {
+                judge_error(code, self.appended.is_some(), &self.allowed)?;
+            }
             return self.judge_named_records(code, result);
         }
 
@@ -374,14 +393,19 @@ fn check_order(
     if header.base_sequence == expected { Ok(()) } else { Err(ErrorCode::OutOfOrderSequenceNumber) }
 }
 
-pub(super) fn judge_response(ledger: &Ledger, served: &ServedRequest, pending: &[PendingBatch]) -> Result<(), String> {
+pub(super) fn judge_response(
+    ledger: &Ledger,
+    served: &ServedRequest,
+    pending: &[PendingBatch],
+    refusals: &Refusals,
+) -> Result<(), String> {
     let Some(response) = served.response::<ProduceRequest>() else { return Ok(()) };
     let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     expect_one_of("number of results", results.clone().count(), &[pending.len()])?;
 
     for (batch, result) in pending.iter().zip(results) {
         batch
-            .judge(ledger, served, result)
+            .judge(ledger, served, refusals, result)
             .map_err(|what| format!("{what}, for {:?} in {:?}", batch.header, batch.tp))?;
     }
     Ok(())

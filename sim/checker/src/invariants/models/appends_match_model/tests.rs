@@ -1,4 +1,5 @@
 use super::INVARIANT;
+use crate::event::ClusterEvent;
 use crate::invariants::fixture::{Fixture, assert_violation, messages, orders, producer, set};
 use broker_events::ReplicaEvent;
 use bytes::Bytes;
@@ -284,4 +285,57 @@ fn steady_leader_does_not_deny_its_role() {
     };
     assert_eq!(after(0), Ok(()));
     assert_violation(after(2), "is the undisturbed leader");
+}
+
+/// Broker 1 gets the first batch of a transaction, and returns `code`. Meanwhile broker 2 may refuse the producer.
+fn refuse_transaction(refusal: Option<ErrorCode>, code: ErrorCode) -> Result<(), String> {
+    use protocol::messages::{
+        AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TransactionalId,
+        add_partitions_to_txn_request::AddPartitionsToTxnTransaction, add_partitions_to_txn_response::*,
+    };
+    let mut builder = BatchBuilder::new(Compression::None).transactional();
+    builder.push(WallMillis(0), None, Some(b"v"), &[]);
+    let sent = builder.finish(ProducerId(7), ProducerEpoch(1), Sequence(7));
+    let data = PartitionProduceData::default().with_records(Some(sent));
+    let topic = TopicProduceData::default().with_name(topic_name("orders")).with_partition_data(vec![data]);
+    let request = ProduceRequest::default().with_acks(-1).with_topic_data(vec![topic]);
+    let request = request.with_transactional_id(Some(TransactionalId("payments".into())));
+    let topic = TopicProduceResponse::default().with_partition_responses(vec![error(code)]);
+    let exchange = messages(9, &request, Some(ProduceResponse::default().with_responses(vec![topic])));
+    let mut fixture = written().receive(1, 0, Plane::Client, &exchange).suspend(1);
+
+    if let Some(refusal) = refusal {
+        let asked = AddPartitionsToTxnTransaction::default().with_producer_id(ProducerId(7).into());
+        let request = AddPartitionsToTxnRequest::default().with_transactions(vec![asked]);
+        let partition = AddPartitionsToTxnPartitionResult::default().with_partition_error_code(refusal.code());
+        let topic = AddPartitionsToTxnTopicResult::default().with_results_by_partition(vec![partition]);
+        let result = AddPartitionsToTxnResult::default().with_topic_results(vec![topic]);
+        let response = AddPartitionsToTxnResponse::default().with_results_by_transaction(vec![result]);
+        let verification = messages(4, &request, Some(response));
+        fixture = fixture.receive(2, 1, Plane::Client, &verification).complete(2, &verification);
+    }
+    fixture.resume(1, 0).complete(1, &exchange).verdict
+}
+
+#[test]
+fn final_error_of_verification_needs_refusal_of_coordinator() {
+    use ErrorCode::{InvalidProducerEpoch, InvalidTxnState, NotCoordinator, NotEnoughReplicas, ProducerFenced};
+    assert_eq!(refuse_transaction(None, NotEnoughReplicas), Ok(()));
+    assert_eq!(refuse_transaction(Some(ProducerFenced), InvalidProducerEpoch), Ok(()));
+    for refusal in [None, Some(NotCoordinator), Some(ProducerFenced)] {
+        assert_violation(refuse_transaction(refusal, InvalidTxnState), "has the outcome Reject(InvalidTxnState)");
+    }
+}
+
+#[test]
+fn steady_leader_must_not_claim_failed_disk_or_unknown_topic() {
+    for code in [ErrorCode::KafkaStorageError, ErrorCode::UnknownTopicOrPartition] {
+        let verdict = |damaged_broker| {
+            let fixture = written().publish_metadata(1).wait(5);
+            let damage = ClusterEvent::Corrupted { broker: damaged_broker, partition: orders(), offset: Offset(0) };
+            produce(fixture.inject(damage), batch(1, 7), None, error(code)).verdict
+        };
+        assert_eq!(verdict(1), Ok(()));
+        assert_violation(verdict(2), "is the undisturbed leader");
+    }
 }

@@ -13,8 +13,8 @@
 //!
 //! The leader decides in the same step, so no fault excuses it. The check runs at its next such step or fetch.
 //!
-//! Nothing is due while the ISR is smaller than any `min.insync.replicas` that the topic has had, or if the topic has ever
-//! had `flush.messages`. Nor is it after a restore of the quorum, which takes back the metadata that a leader goes by.
+//! Nothing is due while the ISR is smaller than a `min.insync.replicas` that the leader may still go by, or while that
+//! applies to `flush.messages`. It is due once the leader has had the time to adopt a change of them. Nothing is due after a restore of the quorum, which takes back the metadata that a leader goes by.
 //!
 //! A leader must also propose to add an allowed follower that fetches at the end of the log (`Partition.maybeExpandIsr`).
 //! It may back off for a moment, so the check fails only if it ignores such fetches for a second. No event shows a
@@ -27,7 +27,7 @@ use crate::{
 };
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
-use metadata::config::{broker_keys, topic_keys};
+use metadata::config::{ConfigValue, TopicKey, broker_keys, topic_keys};
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicPartition};
 use storage::event::{AppendOrigin, LogEvent};
 
@@ -47,7 +47,16 @@ struct Follower {
 struct DueOffset {
     offset: Offset,
     at: SimTime,
+    /// The time after which the check looks at it.
+    check_after: SimTime,
     isr_size: usize,
+}
+
+impl DueOffset {
+    /// Returns whether a config has excused it before.
+    fn is_held_back(&self) -> bool {
+        self.check_after > self.at
+    }
 }
 
 /// One replica in one leader epoch.
@@ -127,6 +136,7 @@ impl Leader {
                 self.is_proposing = true;
                 self.proposed.extend(proposed.iter().copied().filter(|id| !isr.contains(id)));
                 self.joinable.clear();
+                self.due.take_if(|due| due.is_held_back());
             }
             AnyEvent::Replica(ReplicaEvent::IsrCommitted { isr, .. }) => {
                 self.check_high_watermark(ledger, replica)?;
@@ -142,6 +152,8 @@ impl Leader {
                 if has_moved {
                     self.expect_high_watermark(ledger, replica);
                 }
+                // A follower outside the ISR may become one that the leader waits for.
+                self.due.take_if(|due| due.is_held_back() && !replica.isr.contains(follower));
                 self.check_expansion(*follower)?;
                 self.expect_expansion(ledger, replica, *follower);
             }
@@ -192,16 +204,24 @@ impl Leader {
                 offset = follower.fetch_offset;
             }
         }
+        let due = DueOffset { offset, at: ledger.now, check_after: ledger.now, isr_size: replica.isr.len() };
+        // What a config has held back depended on a state that has changed now.
+        self.due.take_if(|earlier| earlier.is_held_back());
         if offset > self.high_watermark {
-            self.due = Some(DueOffset { offset, at: ledger.now, isr_size: replica.isr.len() });
+            self.due = Some(due);
         }
     }
 
     fn check_high_watermark(&mut self, ledger: &Ledger, replica: &Replica) -> Result<(), String> {
         // An append of several batches reports them all before the high watermark moves.
-        let Some(due) = self.due.take_if(|due| due.at < ledger.now) else { return Ok(()) };
+        let Some(due) = self.due.take_if(|due| due.check_after < ledger.now) else { return Ok(()) };
         let high_watermark = self.high_watermark.max(replica.log_start_offset);
-        if high_watermark >= due.offset || self.may_hold_back(ledger, due.isr_size) {
+        if high_watermark >= due.offset {
+            return Ok(());
+        }
+        if self.may_hold_back(ledger, due.isr_size) {
+            // A change of the config releases the records, even if nothing else happens.
+            self.due = Some(DueOffset { check_after: ledger.now + SECOND, ..due });
             return Ok(());
         }
         Err(format!(
@@ -239,8 +259,7 @@ impl Leader {
         if ledger.metadata.is_topic_deleted(self.tp) {
             return true;
         }
-        let configs = ledger.configs();
-        let configured = configs.all_topic_values(self.tp.topic_id, topic_keys::MIN_INSYNC_REPLICAS).into_iter().max();
+        let configured = self.possible_values(ledger, topic_keys::MIN_INSYNC_REPLICAS).into_iter().max();
         let min_isr = configured.unwrap_or(1).min(ledger.min_isr.highest_replica_count(self.tp));
         // The response to an AlterPartition request brings the controller's value.
         if isr_size < min_isr.max(ledger.replication().effective_min_isr(self.tp)) {
@@ -248,7 +267,17 @@ impl Leader {
         }
 
         let never = topic_keys::FLUSH_MESSAGES.default_value();
-        configs.all_topic_values(self.tp.topic_id, topic_keys::FLUSH_MESSAGES).into_iter().any(|count| count < never)
+        self.possible_values(ledger, topic_keys::FLUSH_MESSAGES).into_iter().any(|count| count < never)
+    }
+
+    /// Returns the values of a key by which the leader may go.
+    fn possible_values<T: ConfigValue>(&self, ledger: &Ledger, key: TopicKey<T>) -> Vec<T> {
+        let is_informed = ledger.metadata.published_by(self.broker).offset() == ledger.metadata.image.offset();
+        if is_informed {
+            ledger.configs().recent_topic_values(self.broker, self.tp.topic_id, key)
+        } else {
+            ledger.configs().all_topic_values(self.tp.topic_id, key)
+        }
     }
 }
 
@@ -329,6 +358,18 @@ mod tests {
         assert_violation(configured("min.insync.replicas", "2"), "had reached 1");
         assert_eq!(configured("min.insync.replicas", "3"), Ok(()));
         assert_eq!(configured("flush.messages", "1"), Ok(()));
+    }
+
+    #[test]
+    fn high_watermark_is_due_once_min_isr_has_been_lowered() {
+        let set_min_isr = |fixture: Fixture, value| {
+            let topic = ConfigResource::Topic("orders".into());
+            fixture.configure(topic, "min.insync.replicas", Some(value)).publish_metadata(1)
+        };
+        let held_back = || fetch(commit_isr(set_min_isr(replicating().record(restart(3)), "3"), &[1, 2]), 2, 1);
+        assert_eq!(verdict(held_back().wait(5)), Ok(()));
+        assert_eq!(verdict(set_min_isr(held_back().wait(5), "2")), Ok(()));
+        assert_violation(verdict(set_min_isr(held_back(), "2").wait(5)), "has kept its high watermark at 0");
     }
 
     #[test]

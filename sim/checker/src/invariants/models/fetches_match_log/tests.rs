@@ -193,7 +193,8 @@ fn error_is_predicted_or_excused() {
         let refused = exchange(&request(at(0)), vec![entry(&[]).with_error_code(code.code())]);
         log().publish_metadata(node).serve(node, refused).verdict
     };
-    assert_eq!(verdict(1, ErrorCode::KafkaStorageError), Ok(()));
+    assert_eq!(verdict(1, ErrorCode::TopicAuthorizationFailed), Ok(()));
+    assert_violation(verdict(1, ErrorCode::KafkaStorageError), "not a read up to 3");
     assert_violation(verdict(1, ErrorCode::UnknownServerError), "which no fetch may get");
     assert_eq!(verdict(2, ErrorCode::NotLeaderOrFollower), Ok(()));
     assert_violation(verdict(1, ErrorCode::NotLeaderOrFollower), "not a read up to 3");

@@ -95,7 +95,8 @@ fn response_has_requested_partitions_and_checks_their_leader_epoch() {
 #[test]
 fn error_is_predicted_or_excused() {
     let verdict = |fixture: Fixture, code| fixture.publish_metadata(1).serve(1, list_offsets(code, -1)).verdict;
-    assert_eq!(verdict(log(), ErrorCode::KafkaStorageError), Ok(()));
+    assert_eq!(verdict(log(), ErrorCode::TopicAuthorizationFailed), Ok(()));
+    assert_violation(verdict(log(), ErrorCode::KafkaStorageError), "not offset 4");
     assert_violation(verdict(log(), ErrorCode::UnknownServerError), "which no lookup may get");
 
     assert_violation(verdict(log(), ErrorCode::NotLeaderOrFollower), "not offset 4");

@@ -1,6 +1,5 @@
-//! Pure. The work that is due on one log. Appends show no sizes or segments, so retention uses a bound: a batch has
-//! at least its header, and a segment spans at most `segment.bytes` and `segment.ms`. Compaction uses the sizes
-//! that an inspection has found.
+//! Pure. The work that is due on one log. Appends show no segments, so retention uses a bound: a segment spans at most
+//! `segment.bytes` and `segment.ms`. Compaction uses the sizes that an inspection has found.
 
 use super::{DueWork, config_span, reconnection_time};
 use crate::event::{ClusterEvent, Inspection};
@@ -10,7 +9,7 @@ use crate::time::{SECOND, SimTime};
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use metadata::{
-    config::{TopicConfig, broker_keys},
+    config::{TopicConfig, broker_keys, topic_keys},
     record::{ConfigResource, Record},
 };
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -178,8 +177,7 @@ impl OpenLogs {
                     );
                 }
                 let size_max = config.retention_bytes.filter(|_| !config.cleanup_policy.compact);
-                let bytes = || bytes_min(ledger, tp, replica, start.max(log.known_from), replica.high_watermark);
-                if size_max.is_some_and(|size_max| bytes() > size_max.saturating_add(config.segment_bytes)) {
+                if size_max.is_some_and(|size_max| has_segment_beyond(ledger, tp, replica, size_max)) {
                     add("applied retention.bytes", start, SimTime::START, interval);
                 }
             }
@@ -201,7 +199,10 @@ impl OpenLogs {
                     ("compacted its log by max.compaction.lag.ms", config.max_compaction_lag_ms)
                 };
                 let timeout = config_span(lag_ms) + lead + 2 * backoff;
-                add(what, first_dirty, SimTime::START, timeout);
+                // Retention may delete each dirty segment before it is as old as the lag.
+                let oldest_dirty = if lag_ms > 0 { first_dirty.max(replica.log_start_offset) } else { first_dirty };
+                runtime::mark!(oldest_dirty > first_dirty, "retention deletes dirty records that wait for their lag");
+                add(what, oldest_dirty, SimTime::START, timeout);
             }
             log.config = Some(config);
         }
@@ -253,8 +254,21 @@ fn may_configure(event: &ReplicaEvent) -> bool {
     }
 }
 
-/// Returns a lower bound on the size of a replica's batches in `[from, to)`.
-fn bytes_min(ledger: &Ledger, tp: TopicPartition, replica: &Replica, from: Offset, to: Offset) -> u64 {
-    let kept = replica.log.between(from, to).iter().filter(|batch| !ledger.compaction.is_compacted_away(tp, batch));
-    kept.count() as u64 * BATCH_BYTES_MIN
+/// Returns whether a replica's committed batches would have more than `size_max` bytes even without their first segment.
+fn has_segment_beyond(ledger: &Ledger, tp: TopicPartition, replica: &Replica, size_max: u64) -> bool {
+    let is_compacted = ledger.compaction.history(tp).is_some_and(|history| history.has_removals());
+    let segment_limits = ledger.configs().all_topic_values(tp.topic_id, topic_keys::SEGMENT_BYTES);
+    let mut segment_bytes_max = segment_limits.into_iter().max().unwrap_or(u64::MAX);
+
+    let mut bytes = 0;
+    for batch in replica.log.between(replica.log_start_offset, replica.high_watermark) {
+        let written_bytes =
+            ledger.written.get(tp, batch).map_or(BATCH_BYTES_MIN, |written| written.header.size() as u64);
+        // A follower takes a single batch of any size.
+        segment_bytes_max = segment_bytes_max.max(written_bytes);
+        if !ledger.compaction.is_compacted_away(tp, batch) {
+            bytes += if is_compacted { BATCH_BYTES_MIN } else { written_bytes };
+        }
+    }
+    bytes > size_max.saturating_add(segment_bytes_max)
 }
