@@ -3,10 +3,12 @@
 //!
 //! The clients of a workload share one group and two instance ids. They join with any protocol and leave again, so the
 //! group is in turn absent, simple, classic, a consumer group with or without classic members, and a share group. They
-//! consume nothing. The reference model of the group coordinator judges the responses.
+//! consume nothing. At times one of them stalls, so that each timer of the group expires. The reference model of the group
+//! coordinator judges the responses.
 
 mod members;
 mod offsets;
+mod profile;
 
 use super::{
     ClientSpec,
@@ -19,6 +21,7 @@ use client::{
     Connection,
     cluster::{Cluster, ConnectionPurpose},
 };
+use profile::Profile;
 use protocol::{
     api::{self, ApiKey},
     error_code::ErrorCode,
@@ -27,12 +30,25 @@ use protocol::{
         sync_group_request::SyncGroupRequestAssignment,
     },
 };
-use runtime::rand;
+use runtime::{
+    rand,
+    time::{self, Instant},
+};
+use std::time::Duration;
 
 /// The number of other identities that a client remembers.
 const KNOWN_MAX: usize = 4;
-/// The timeout of a rebalance.
-const TIMEOUT_MS: i32 = 1_000;
+/// The longest time for which a client stalls, in milliseconds.
+const STALL_MAX_MS: u64 = 3_000;
+
+/// What a member still does while it stalls.
+#[derive(Clone, Copy, PartialEq)]
+enum Stall {
+    Nothing,
+    /// It sends heartbeats, but acts on no response: it does not join, sync or revoke.
+    Heartbeats,
+    Commits,
+}
 
 #[derive(Clone, Copy, Default, PartialEq)]
 enum GroupProtocol {
@@ -64,6 +80,11 @@ struct Impostor<'a> {
     /// The prefix of the member ids that the client chooses.
     name: StrBytes,
     own: Option<Identity>,
+    profile: Profile,
+    /// The protocol of its last JoinGroup response.
+    protocol: Option<StrBytes>,
+    /// How it stalls, and until when.
+    stall: Option<(Stall, Instant)>,
     /// Earlier identities, and those of other members.
     known: Vec<Identity>,
     /// The partitions that it reports as owned in a consumer group.
@@ -83,6 +104,9 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, number: u32) {
         group,
         name,
         own: None,
+        profile: Profile::new(&spec.topic.name),
+        protocol: None,
+        stall: None,
         known: Vec::new(),
         owned: Vec::new(),
         assignments: None,
@@ -124,8 +148,18 @@ fn draw_instance() -> Option<StrBytes> {
 impl Impostor<'_> {
     /// Takes one step, and returns an error code from the group coordinator, or `None` if a request got no response.
     async fn step(&mut self, coordinator: &Connection) -> Option<i16> {
-        match rand::range(0..32) {
+        self.stall.take_if(|(_, until)| *until <= time::now() || self.own.is_none());
+        match self.stall {
+            Some((Stall::Nothing, _)) => return Some(0),
+            Some((Stall::Heartbeats, _)) => return self.heartbeat_without_acting(coordinator, self.own.clone()?).await,
+            Some((Stall::Commits, _)) => return self.commit(coordinator).await,
+            None => self.stall_one_time_in(100),
+        }
+
+        match rand::range(0..33) {
             0..=2 if self.own.is_none() => self.join(coordinator).await,
+            // The process is restarted.
+            32 => self.join(coordinator).await,
             0..=9 if self.own.is_some() => self.stay(coordinator, self.own.clone()?).await,
             0..=3 | 10..=12 => self.stay(coordinator, self.draw_identity()).await,
             13 | 14 => self.leave(coordinator).await,
@@ -135,6 +169,13 @@ impl Impostor<'_> {
             6 | 19..=22 => self.fetch(coordinator).await,
             7 | 23..=27 if self.spec.has_transactions => self.transact(coordinator).await,
             _ => self.commit(coordinator).await,
+        }
+    }
+
+    fn stall_one_time_in(&mut self, count: u64) {
+        if self.own.is_some() && one_in(count) {
+            let until = time::now() + Duration::from_millis(rand::range(0..STALL_MAX_MS));
+            self.stall = Some((pick(&[Stall::Nothing, Stall::Heartbeats, Stall::Heartbeats, Stall::Commits]), until));
         }
     }
 

@@ -80,6 +80,7 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("small-fetches", 40, (Replication, 60), small_fetches),
     ("tune", 2, (Quorum, 20), tune),
     ("kafka-ratios", 15, (Replication, 40), ratios::scale_kafka_timeouts),
+    ("kafka-group-ratios", 5, (Groups, 25), ratios::scale_kafka_group_timeouts),
 ];
 
 /// Adds the features that the seed draws, and names them in the title.
@@ -365,6 +366,10 @@ fn impostors(draws: &KeyedRng, scenario: &mut Scenario) {
         for key in ["group.max.size", "group.consumer.max.size"] {
             scenario.cluster.properties.set(key, draws.between(key, 0, 1, 3));
         }
+    }
+    if !scenario.has_workload(&[Group, Pipeline]) && draws.chance("policy", 0, 25) {
+        let policy = *draws.pick("policy-is", 0, &["upgrade", "downgrade", "disabled"]);
+        scenario.cluster.properties.set("group.consumer.migration.policy", policy);
     }
 }
 

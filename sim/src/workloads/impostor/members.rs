@@ -1,20 +1,16 @@
 //! The requests with which the `impostor` workload joins, stays in, leaves and describes its group.
 
-use super::{GroupProtocol, Identity, Impostor, TIMEOUT_MS, draw_instance, one_in, pick, send};
-use bytes::Bytes;
+use super::{GroupProtocol, Identity, Impostor, draw_instance, one_in, pick, profile::Profile, send};
 use client::{
     Connection, PartitionName,
-    consumer::consumer_protocol::{
-        PROTOCOL_TYPE, Subscription, decode_subscription, encode_assignment, encode_subscription,
-    },
+    consumer::consumer_protocol::{decode_subscription, encode_assignment},
 };
 use protocol::{
     error_code::ErrorCode,
     ids::PartitionIndex,
     messages::{
-        ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DescribeGroupsRequest, HeartbeatRequest,
-        JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest, ShareGroupHeartbeatRequest, StrBytes, SyncGroupRequest,
-        consumer_group_heartbeat_request::TopicPartitions, join_group_request::JoinGroupRequestProtocol,
+        ConsumerGroupDescribeRequest, DescribeGroupsRequest, HeartbeatRequest, LeaveGroupRequest, ListGroupsRequest,
+        ShareGroupHeartbeatRequest, StrBytes, SyncGroupRequest, consumer_group_heartbeat_request::TopicPartitions,
         leave_group_request::MemberIdentity, sync_group_request::SyncGroupRequestAssignment, topic_name,
     },
 };
@@ -22,7 +18,6 @@ use runtime::{rand, time};
 
 /// In every third period of this length, all clients join as classic members. A single other one upgrades the group.
 const PERIOD_MS: i64 = 4_000;
-const ASSIGNOR: &str = "range";
 /// A topic that does not exist. A member that subscribes to it gets no partitions.
 pub(super) const MISSING_TOPIC: &str = "missing";
 
@@ -32,29 +27,25 @@ fn oldest_version(identity: &Identity, instances_since: i16) -> i16 {
 }
 
 impl Impostor<'_> {
-    fn draw_subscription(&self) -> &str {
-        if one_in(6) { MISSING_TOPIC } else { &self.spec.topic.name }
-    }
-
-    /// Draws the metadata of a JoinGroup. Like a real client's, it varies even if the topics are the same, and may list a
-    /// partition that the member has lost.
-    fn draw_classic_subscription(&self) -> Bytes {
-        let stale = one_in(4).then(|| PartitionName::new(&self.spec.topic.name, PartitionIndex(0)));
-        encode_subscription(&Subscription {
-            topics: [self.draw_subscription().into()].into(),
-            user_data: one_in(2).then(|| Bytes::from(vec![rand::next() as u8])),
-            owned: stale.into_iter().collect(),
-            ..Subscription::default()
-        })
-    }
-
     pub(super) async fn join(&mut self, coordinator: &Connection) -> Option<i16> {
         use GroupProtocol::{Classic, Consumer, Share};
         let is_classic_period = time::wall_now() / PERIOD_MS % 3 == 0;
         let protocol = if is_classic_period { Classic } else { pick(&[Classic, Classic, Consumer, Consumer, Share]) };
         let member =
             if protocol == Classic { String::new() } else { format!("{}-{:x}", self.name, rand::next() as u32) };
-        let identity = Identity { protocol, member: member.into(), instance: draw_instance(), epoch: 0 };
+        self.vary_at_times();
+        let identity = Identity { protocol, member: member.into(), instance: self.profile.instance.clone(), epoch: 0 };
+        self.join_as(coordinator, identity).await
+    }
+
+    fn vary_at_times(&mut self) {
+        if one_in(2) {
+            self.profile.vary();
+        }
+    }
+
+    async fn rejoin(&mut self, coordinator: &Connection, identity: Identity) -> Option<i16> {
+        self.vary_at_times();
         self.join_as(coordinator, identity).await
     }
 
@@ -70,6 +61,12 @@ impl Impostor<'_> {
         if code != 0 && code != ErrorCode::MemberIdRequired.code() {
             self.own = None;
         }
+        if [ErrorCode::InconsistentGroupProtocol, ErrorCode::InvalidSessionTimeout]
+            .contains(&ErrorCode::from_wire(code))
+        {
+            self.profile = Profile::new(&self.spec.topic.name);
+        }
+        self.stall_one_time_in(10);
         Some(code)
     }
 
@@ -77,7 +74,7 @@ impl Impostor<'_> {
     pub(super) async fn stay(&mut self, coordinator: &Connection, sender: Identity) -> Option<i16> {
         let is_own = self.own.as_ref() == Some(&sender);
         if is_own && (sender.epoch == 0 || one_in(16)) {
-            return self.join_as(coordinator, sender).await;
+            return self.rejoin(coordinator, sender).await;
         }
 
         // In the newer protocols, an epoch below 1 would join or leave.
@@ -90,7 +87,7 @@ impl Impostor<'_> {
         match ErrorCode::from_wire(code) {
             _ if !is_own => {}
             ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration | ErrorCode::FencedMemberEpoch => {
-                return self.join_as(coordinator, sender).await;
+                return self.rejoin(coordinator, sender).await;
             }
             ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId | ErrorCode::GroupIdNotFound => {
                 self.set_identity(None)
@@ -98,6 +95,20 @@ impl Impostor<'_> {
             _ => {}
         }
         Some(code)
+    }
+
+    /// Sends a heartbeat as the background thread of a consumer does whose application is stuck.
+    pub(super) async fn heartbeat_without_acting(&mut self, coordinator: &Connection, sender: Identity) -> Option<i16> {
+        match sender.protocol {
+            GroupProtocol::Classic => self.classic_heartbeat(coordinator, sender).await,
+            GroupProtocol::Share => self.share_heartbeat(coordinator, sender).await,
+            GroupProtocol::Consumer => {
+                let owned = self.owned.clone();
+                let code = self.consumer_heartbeat(coordinator, sender).await;
+                self.owned = owned;
+                code
+            }
+        }
     }
 
     pub(super) async fn leave(&mut self, coordinator: &Connection) -> Option<i16> {
@@ -127,19 +138,15 @@ impl Impostor<'_> {
     }
 
     async fn join_classic(&mut self, coordinator: &Connection, sender: Identity) -> Option<i16> {
-        let subscription = self.draw_classic_subscription();
-        let request = JoinGroupRequest::default()
+        let request = self
+            .profile
+            .join_request()
             .with_group_id(self.group.clone())
             .with_member_id(sender.member.clone())
-            .with_group_instance_id(sender.instance.clone())
-            .with_session_timeout_ms(self.spec.options.classic_protocol().session_timeout.as_millis() as i32)
-            .with_rebalance_timeout_ms(TIMEOUT_MS)
-            .with_protocol_type(PROTOCOL_TYPE.into())
-            .with_protocols(vec![
-                JoinGroupRequestProtocol::default().with_name(ASSIGNOR.into()).with_metadata(subscription),
-            ]);
+            .with_group_instance_id(sender.instance.clone());
         let response = send(coordinator, oldest_version(&sender, 5).max(1), &request).await?;
         self.own = Some(Identity { member: response.member_id, epoch: response.generation_id.max(0), ..sender });
+        self.protocol = response.protocol_name;
 
         let topic = &self.spec.topic;
         let mut subscribers = response.members;
@@ -159,6 +166,7 @@ impl Impostor<'_> {
 
     async fn sync_or_heartbeat(&mut self, coordinator: &Connection, sender: Identity, is_own: bool) -> Option<i16> {
         let oldest = oldest_version(&sender, 3);
+        let protocol = self.protocol.clone().filter(|_| !one_in(16)).unwrap_or("uniform".into());
         let assignments = self.assignments.take_if(|_| is_own);
         if assignments.is_some() || one_in(4) {
             let request = SyncGroupRequest::default()
@@ -166,12 +174,16 @@ impl Impostor<'_> {
                 .with_member_id(sender.member)
                 .with_group_instance_id(sender.instance)
                 .with_generation_id(sender.epoch)
-                .with_protocol_type(Some(PROTOCOL_TYPE.into()))
-                .with_protocol_name(Some(ASSIGNOR.into()))
+                .with_protocol_type(Some(self.profile.protocol_type.into()))
+                .with_protocol_name(Some(protocol))
                 .with_assignments(assignments.unwrap_or_default());
             return Some(send(coordinator, oldest, &request).await?.error_code);
         }
+        self.classic_heartbeat(coordinator, sender).await
+    }
 
+    async fn classic_heartbeat(&mut self, coordinator: &Connection, sender: Identity) -> Option<i16> {
+        let oldest = oldest_version(&sender, 3);
         let request = HeartbeatRequest::default()
             .with_group_id(self.group.clone())
             .with_member_id(sender.member)
@@ -182,22 +194,18 @@ impl Impostor<'_> {
 
     async fn consumer_heartbeat(&mut self, coordinator: &Connection, sender: Identity) -> Option<i16> {
         let is_full = sender.epoch == 0 || one_in(3);
-        let mut request = ConsumerGroupHeartbeatRequest::default()
+        let changed = (sender.epoch > 0 && one_in(4)).then(|| self.profile.vary());
+        let request = self
+            .profile
+            .heartbeat_request(|field| is_full || changed == Some(field))
             .with_group_id(self.group.clone())
             .with_member_id(sender.member.clone())
             .with_instance_id(sender.instance.clone())
             .with_member_epoch(sender.epoch)
             .with_topic_partitions((is_full || !one_in(3)).then(|| self.owned.clone()));
-        if is_full {
-            let topic = self.draw_subscription();
-            let (names, regex) = if one_in(5) { (Vec::new(), topic) } else { (vec![topic_name(topic)], "") };
-            request.rebalance_timeout_ms = TIMEOUT_MS;
-            request.server_assignor = one_in(4).then(|| StrBytes::from(pick(&["range", "uniform"])));
-            request.subscribed_topic_names = Some(names);
-            request.subscribed_topic_regex = Some(regex.to_owned().into());
-        }
 
-        let response = send(coordinator, i16::from(is_full), &request).await?;
+        // Version 0 has no regular expression.
+        let response = send(coordinator, i16::from(request.subscribed_topic_regex.is_some()), &request).await?;
         if response.error_code == 0
             && self.adopt_epoch(sender, response.member_epoch)
             && let Some(assignment) = response.assignment

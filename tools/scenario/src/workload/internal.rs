@@ -73,7 +73,7 @@ pub enum InternalKind {
     /// Commits offsets without joining a group, in every version of OffsetCommit, and fetches them.
     Commit,
     /// Joins a group with any protocol, and commits, fetches and deletes its offsets, often with an outdated identity
-    /// or that of another member.
+    /// or that of another member. It changes one field of its subscription or one timeout at a time, and at times stalls.
     Impostor,
     /// Lists and describes groups and transactions, and looks up offsets and leader epochs, as a monitoring tool does.
     Inspect,

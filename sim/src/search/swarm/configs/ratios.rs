@@ -27,6 +27,16 @@ const OF_SHARE_GROUPS: [BrokerKey<Duration>; 4] = [
     broker_keys::GROUP_SHARE_SESSION_TIMEOUT_MS,
     broker_keys::SHARE_COORDINATOR_WRITE_TIMEOUT_MS,
 ];
+/// The range of the divisor for groups, with which a timeline outlasts several sessions.
+const GROUP_DIVISORS: (u64, u64) = (11, 15);
+const OF_GROUPS: [BrokerKey<Duration>; 3] = [
+    broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS,
+    broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS,
+    broker_keys::GROUP_INITIAL_REBALANCE_DELAY_MS,
+];
+/// The defaults of Java's consumer, in milliseconds.
+const OF_CONSUMERS: [(&str, u64); 3] =
+    [("heartbeat.interval.ms", 3_000), ("session.timeout.ms", 45_000), ("max.poll.interval.ms", 300_000)];
 /// The defaults of Java's producer, in milliseconds. A transactional one draws a timeout that a run can reach.
 const OF_PRODUCERS: [(&str, u64); 2] = [("request.timeout.ms", 30_000), ("delivery.timeout.ms", 120_000)];
 
@@ -46,6 +56,22 @@ pub fn scale_kafka_timeouts(draws: &KeyedRng, scenario: &mut Scenario) {
             for (name, default_ms) in OF_PRODUCERS {
                 properties.set(name, default_ms / divisor);
             }
+        }
+    }
+}
+
+/// Sets the timeouts of consumers and their groups. With Kafka's, a rebalance may take almost seven sessions.
+pub fn scale_kafka_group_timeouts(draws: &KeyedRng, scenario: &mut Scenario) {
+    let divisor = draws.between("divisor", 0, GROUP_DIVISORS.0, GROUP_DIVISORS.1);
+    let kafka = ClusterSpec { defaults: Defaults::Kafka, ..ClusterSpec::default() };
+    for key in OF_GROUPS {
+        scenario.cluster.properties.set(key.name(), kafka.longest(key.in_millis()) / divisor);
+    }
+
+    for workload in scenario.workloads.iter_mut().filter(|workload| workload.kind().joins_consumer_group()) {
+        let properties = &mut workload.settings_mut().expect("a member has settings").properties;
+        for (name, default_ms) in OF_CONSUMERS {
+            properties.set(name, default_ms / divisor);
         }
     }
 }

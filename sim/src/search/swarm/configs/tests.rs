@@ -89,7 +89,6 @@ const BROKER_KEYS: Reasons = &[
             "group.consumer.max.assignment.interval.ms",
             "group.consumer.max.heartbeat.interval.ms",
             "group.consumer.max.session.timeout.ms",
-            "group.consumer.migration.policy",
             "group.consumer.min.assignment.interval.ms",
             "group.coordinator.rebalance.protocols",
             "group.max.session.timeout.ms",
