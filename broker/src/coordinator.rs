@@ -123,7 +123,7 @@ pub trait CoordinatorShard: Send + Sized + 'static {
 
     /// Returns the report of the decisions that have taken effect since the last call, if there are any. Like a
     /// response, it waits until all records that the operation could observe are committed.
-    fn take_report(&mut self, _context: &ShardContext<Self>) -> Option<CommitAction> {
+    fn take_report(&mut self, _context: &ShardContext<Self>, _outcome: OperationOutcome) -> Option<CommitAction> {
         None
     }
 
@@ -146,7 +146,18 @@ pub trait CoordinatorShard: Send + Sized + 'static {
     }
 
     /// Notes that the timeouts are postponed, because the partition accepts no appends.
-    fn on_timers_postponed(&mut self, _clock: CoordinatorTime) {}
+    fn on_timers_postponed(&mut self, _context: &ShardContext<Self>, _clock: CoordinatorTime) {}
+}
+
+/// How an operation on a shard has ended.
+#[derive(Clone, Copy, Debug)]
+pub struct OperationOutcome {
+    /// The time of its end.
+    pub clock: CoordinatorTime,
+    /// Whether its records, if it has any, are in the log.
+    pub is_appended: bool,
+    /// The number of waiting requests that it answers.
+    pub responses: usize,
 }
 
 /// The records, prepared changes and responses of one operation on a shard.

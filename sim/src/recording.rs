@@ -459,7 +459,8 @@ impl Recording {
     /// Makes sure that the event log shows the event that has violated an invariant, which was observed last.
     pub fn record_violating_event(&mut self, observed: &ObservedEvent<'_>, ledger: &Ledger) {
         // A violation describes its own request, and a deadline can expire at any request.
-        let is_request = matches!(observed.event, AnyEvent::Handler(_) | AnyEvent::Exchange(_));
+        let is_request =
+            matches!(observed.event, AnyEvent::Handler(_) | AnyEvent::GroupOperation(_) | AnyEvent::Exchange(_));
         if is_request || matches!(observed.event, AnyEvent::Simulator(_) | AnyEvent::Inspection(_)) {
             return;
         }
@@ -497,6 +498,8 @@ impl Recording {
             AnyEvent::Simulator(event) => self.simulator_event(at, event, ledger),
             // The recording has the same messages as network events.
             AnyEvent::Exchange(_) | AnyEvent::Handler(_) => {}
+            // Its decisions follow when they are committed.
+            AnyEvent::GroupOperation(_) => {}
             // One decision can have hundreds of records. The Raft entry, the image and the decision itself remain.
             AnyEvent::Controller(ControllerEvent::Applied { .. })
             | AnyEvent::Replica(ReplicaEvent::MetadataApplied { .. }) => {}

@@ -3,6 +3,7 @@
 //! They have a crate of their own so that the checker does not depend on the broker.
 
 mod directories;
+mod group_operation;
 mod offsets;
 mod registration;
 mod replication;
@@ -11,6 +12,7 @@ mod tier;
 mod transaction_coordinator;
 
 pub use directories::DirectoryAction;
+pub use group_operation::GroupOperationEvent;
 pub use offsets::OffsetsAction;
 pub use registration::RegistrationRejection;
 pub use replication::{

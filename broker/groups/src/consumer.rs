@@ -63,6 +63,7 @@ use crate::assignors::Assignor;
 use crate::ids::{GroupId, MemberId, TopicName};
 use crate::record::Record;
 use collections::SortedSet;
+use instrumentation::mutant;
 use protocol::ids::{MonotonicMillis, WallMillis};
 use std::time::Duration;
 use uuid::Uuid;
@@ -234,6 +235,7 @@ impl ConsumerGroup {
     /// Notes that these topics were created, deleted or expanded, and returns whether the group subscribes to any of
     /// them. If so, the next heartbeat checks whether the assignment must change (`onNewMetadataImage`,
     /// `requestMetadataRefresh`).
+    #[mutant("group-ignores-changed-topic", self.state.is_subscribed_to(topic) => false)]
     pub fn on_metadata_change(&mut self, changed: &SortedSet<TopicName>) -> bool {
         let affected = changed.iter().any(|topic| self.state.is_subscribed_to(topic));
         self.needs_refresh |= affected;

@@ -24,7 +24,7 @@ mod transactions;
 pub use transactions::TransactionalShard;
 
 use super::{
-    CoordinatorShard, ShardContext, ShardEffects,
+    CoordinatorShard, OperationOutcome, ShardContext, ShardEffects,
     loading::{self, ReplayedLog, ShardLoadError},
 };
 use crate::clock::{monotonic_now, wall_now};
@@ -271,7 +271,8 @@ impl<S: CoordinatorShard> Shard<S> {
             |machine: &mut S, clock| (machine.prune(&self.context, clock), machine.expire(&self.context, clock));
         let Ok((first_needed, barrier)) = self.write(timers, |_| Ok(())) else {
             if self.require_writable(&mut self.state.lock()).is_err() {
-                let _ = self.execute(|machine, clock| (machine.on_timers_postponed(clock), Effects::default()));
+                let _ = self
+                    .execute(|machine, clock| (machine.on_timers_postponed(&self.context, clock), Effects::default()));
             }
             time::sleep(UNWRITABLE_BACKOFF).await;
             return;
@@ -412,17 +413,19 @@ impl<S: CoordinatorShard> Shard<S> {
         }
         // An operation without records does not depend on the deferred ones, which stay queued.
         let appended = if records.is_empty() { Ok(()) } else { appended };
+        let clock = self.clock();
         if appended.is_ok() {
             for record in records.iter() {
                 active.apply(end_before, record, &mut prepared);
             }
             active.trim_undo_log(self.context.leader_epoch);
-            active.machine.on_applied(prepared, self.clock());
+            active.machine.on_applied(prepared, clock);
         } else {
             reachable!("coordinator keeps its state after a failed append");
             active.machine.on_append_failed(&records);
         }
-        if let Some(report) = active.machine.take_report(&self.context)
+        let outcome = OperationOutcome { clock, is_appended: appended == Ok(()), responses: responses.len() };
+        if let Some(report) = active.machine.take_report(&self.context, outcome)
             && let Ok(mut replica) = active.partition.lock()
         {
             replica.run_when_committed(self.context.leader_epoch, active.written_end, report);

@@ -3,8 +3,8 @@
 
 use super::{CoordinatorConfig, OFFSETS_TOPIC, decisions, partition_for, share_state, topics::ClusterTopics};
 use crate::clock::{monotonic_now, wall_now};
-use crate::coordinator::{CoordinatorShard, Shard, ShardContext, ShardEffects};
-use crate::event::ReplicaEvent;
+use crate::coordinator::{CoordinatorShard, OperationOutcome, Shard, ShardContext, ShardEffects};
+use crate::event::{GroupOperationEvent, ReplicaEvent};
 use crate::partition::purgatory::CommitAction;
 use bytes::Bytes;
 use collections::SortedSet;
@@ -160,9 +160,16 @@ impl CoordinatorShard for GroupShard {
         GroupShard::on_append_failed(self, records);
     }
 
-    fn take_report(&mut self, context: &ShardContext<Self>) -> Option<CommitAction> {
+    fn take_report(&mut self, context: &ShardContext<Self>, outcome: OperationOutcome) -> Option<CommitAction> {
         self.forget_deleted_groups();
         let decided = self.take_decisions();
+        GroupOperationEvent::report(|| GroupOperationEvent::Ended {
+            partition: context.tp,
+            clock: outcome.clock,
+            is_appended: outcome.is_appended,
+            responses: outcome.responses,
+            decisions: decided.clone(),
+        });
         if decided.is_empty() {
             return None;
         }
@@ -187,11 +194,13 @@ impl CoordinatorShard for GroupShard {
     }
 
     fn expire(&mut self, context: &ShardContext<Self>, clock: CoordinatorTime) -> ShardEffects<Self> {
+        GroupOperationEvent::report(|| GroupOperationEvent::TimersRun(context.tp));
         GroupShard::expire(self, clock, &topics(context))
     }
 
     /// The heartbeats of all groups but classic ones are rejected meanwhile, so the sessions must not expire.
-    fn on_timers_postponed(&mut self, clock: CoordinatorTime) {
+    fn on_timers_postponed(&mut self, context: &ShardContext<Self>, clock: CoordinatorTime) {
+        GroupOperationEvent::report(|| GroupOperationEvent::TimersPostponed(context.tp));
         self.restart_consumer_sessions(clock.now);
     }
 }

@@ -6,6 +6,7 @@ use super::{
     coordination::{client_host, client_id, committed, owned},
     view::text,
 };
+use crate::event::GroupOperationEvent;
 use crate::group_coordinator::regex_matcher::ResolvedRegexes;
 use groups::{
     consumer::{self, HeartbeatError, HeartbeatRequest},
@@ -78,8 +79,13 @@ fn execute(
 
     let member_uuid = rand::uuid();
     let topics = shard.topics().with_regexes(&resolved);
-    let pending =
-        shard.execute_write(|groups, clock| groups.consumer_heartbeat(&group, &heartbeat, &topics, member_uuid, clock));
+    let pending = shard.execute_write(|groups, clock| {
+        let (result, effects) = groups.consumer_heartbeat(&group, &heartbeat, &topics, member_uuid, clock);
+        if let Err(HeartbeatError::UnresolvedRegexes { .. } | HeartbeatError::InvalidRegex { .. }) = result {
+            GroupOperationEvent::report(|| GroupOperationEvent::StoppedAtRegex(shard.context().tp));
+        }
+        (result, effects)
+    });
     let services = services.clone();
     let context = context.clone();
     if let Ok((Err(HeartbeatError::UnresolvedRegexes { regexes }), _)) = pending {

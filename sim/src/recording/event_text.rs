@@ -71,6 +71,9 @@ pub fn describe(event: AnyEvent<'_>, names: &HostNames) -> EventText {
             EventText { event: event.kind(), partition: Some(event.partition), what }
         }
         AnyEvent::Object(event) => EventText { event: event.kind(), partition: None, what: event.key.clone() },
+        AnyEvent::GroupOperation(event) => {
+            EventText { event: event.kind(), partition: None, what: "runs an operation on its groups".into() }
+        }
         AnyEvent::Inspection(_) => EventText { event: "inspected", partition: None, what: "is inspected".into() },
         AnyEvent::Simulator(event) => EventText { event: event.kind(), partition: None, what: format!("{event:?}") },
     }

@@ -51,6 +51,7 @@ impl Prominence {
             | AnyEvent::Tenant(_)
             | AnyEvent::Exchange(_)
             | AnyEvent::Handler(_)
+            | AnyEvent::GroupOperation(_)
             | AnyEvent::Inspection(_) => Self::Routine,
         }
     }

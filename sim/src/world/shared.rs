@@ -83,6 +83,9 @@ impl RunObservers {
             let fact = AnyEvent::Handler(event);
             return self.inspect(envelope, broker, fact).or(self.dispatch(envelope, broker, fact));
         }
+        if let Some(event) = any.downcast_ref() {
+            return self.dispatch(envelope, broker, AnyEvent::GroupOperation(event));
+        }
         self.meter.observe(envelope.at, any);
         let exchange = any.downcast_ref().map(|event| Exchange::new(event, SimTime::from_nanos(envelope.at)));
         let fact = if let Some(exchange) = &exchange {
@@ -206,7 +209,7 @@ impl RunObservers {
                 on_violation(&self.checker);
             }
         }
-        if !matches!(fact, AnyEvent::Handler(_) | AnyEvent::Inspection(_)) {
+        if !matches!(fact, AnyEvent::Handler(_) | AnyEvent::GroupOperation(_) | AnyEvent::Inspection(_)) {
             self.update_summaries(&observed);
         }
         let violation = self.checker.violation.as_ref().filter(|_| held);

@@ -9,6 +9,7 @@ use crate::effects::Ticket;
 use crate::ids::{InstanceId, MemberId};
 use bytes::Bytes;
 use collections::{SortedMap, SortedSet};
+use instrumentation::mutant;
 use protocol::error_code::ErrorCode;
 use protocol::ids::MonotonicMillis;
 
@@ -32,6 +33,8 @@ pub(super) struct Member {
     pub(super) sync: Option<Ticket>,
     /// The session deadline; `None` if it passed while the member had a pending request.
     pub(super) session_deadline: Option<MonotonicMillis>,
+    /// The timeout from which that deadline was computed.
+    pub(super) running_timeout_ms: i32,
 }
 
 impl Member {
@@ -57,6 +60,7 @@ impl Member {
 
     /// Whether the session is exempt from expiration because the member has a pending request. A new member is never
     /// exempt: its first JoinGroup has a timeout (`ClassicGroupMember.hasSatisfiedHeartbeat`).
+    #[mutant("session-expires-during-join", self.has_pending_request() => false)]
     fn is_exempt(&self) -> bool {
         !self.is_new && self.has_pending_request()
     }
@@ -144,6 +148,7 @@ impl Members {
     }
 
     /// Returns the largest rebalance timeout of any member, in milliseconds. Linear in the number of members.
+    #[mutant("rebalance-waits-for-session", member.rebalance_timeout_ms => member.rebalance_timeout_ms.max(member.session_timeout_ms))]
     pub(super) fn rebalance_timeout(&self) -> u64 {
         self.members.values().map(|member| millis(member.rebalance_timeout_ms)).max().unwrap_or(0)
     }
@@ -337,6 +342,7 @@ impl Members {
     /// Sets the member's session deadline to `timeout_ms` from now.
     pub(super) fn keep_alive_for(&mut self, id: &MemberId, now: MonotonicMillis, timeout_ms: i32) {
         let deadline = now.plus(millis(timeout_ms));
+        self.member(id).running_timeout_ms = timeout_ms;
         if let Some(before) = self.member(id).session_deadline.replace(deadline) {
             self.deadlines.remove(&(before, id.clone()));
         }

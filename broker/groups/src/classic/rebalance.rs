@@ -116,10 +116,11 @@ impl ClassicGroup {
     /// Returns which timeout the session deadline of this member stands for.
     fn expiration_reason(&self, id: &MemberId) -> RemovalReason {
         let member = self.members.get(id).expect("the session belongs to a member");
-        if member.is_new {
-            RemovalReason::FirstJoinTimedOut(Duration::from_millis(millis(self.config.new_member_join_timeout_ms)))
+        let value = Duration::from_millis(millis(member.running_timeout_ms));
+        // A heartbeat or a commit starts the session of a new member, although its first JoinGroup still waits.
+        if member.is_new && member.running_timeout_ms == self.config.new_member_join_timeout_ms {
+            RemovalReason::FirstJoinTimedOut(value)
         } else {
-            let value = Duration::from_millis(millis(member.session_timeout_ms));
             RemovalReason::SessionExpired(Timeout { key: SESSION_TIMEOUT, value })
         }
     }

@@ -76,6 +76,7 @@ impl MemberTimers {
     }
 
     /// Starts the member's join timeout, unless it is running.
+    #[mutant("heartbeat-defers-rejoin", deadlines.join.or(Some(at(now, timeout))) => Some(at(now, timeout)))]
     pub fn start_join(&mut self, member: &MemberId, now: MonotonicMillis, timeout: Duration) {
         if let Some(deadlines) = self.take(member) {
             self.put(member, Deadlines { join: deadlines.join.or(Some(at(now, timeout))), ..deadlines });

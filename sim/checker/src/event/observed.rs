@@ -7,7 +7,7 @@ use crate::{
     },
     time::SimTime,
 };
-use broker_events::{ReplicaEvent, ShareEvent, TierEvent, TransactionEvent as CoordinatorEvent};
+use broker_events::{GroupOperationEvent, ReplicaEvent, ShareEvent, TierEvent, TransactionEvent as CoordinatorEvent};
 use client::decision::ClientDecision;
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, TopicPartition};
@@ -49,6 +49,8 @@ pub enum AnyEvent<'a> {
     Exchange(&'a Exchange),
     /// The start or the end of a poll of a request's handler, on the node that serves it.
     Handler(&'a HandlerEvent),
+    /// The cause or the end of an operation of a group coordinator.
+    GroupOperation(&'a GroupOperationEvent),
     /// What the simulator has found on a node.
     Inspection(&'a Inspection),
     /// An action of the simulator, such as a fault.
@@ -97,16 +99,18 @@ pub enum EventKind {
     Inspection,
     /// Changes of remote tiers and of the object store.
     Tier,
+    /// The operations of group coordinators, one for each heartbeat.
+    GroupOperation,
     /// The polls of request handlers, which are the most frequent events.
     Handler,
 }
 
 impl EventKind {
     /// The number of kinds.
-    pub const COUNT: usize = Self::ALL_BUT_HANDLER.len() + 1;
+    pub const COUNT: usize = Self::CHANGES.len() + 2;
 
-    /// Every kind but [`Self::Handler`], whose events change nothing in the cluster.
-    pub const ALL_BUT_HANDLER: [Self; 13] = [
+    /// Every kind but [`Self::Handler`] and [`Self::GroupOperation`], which only mark the steps of a node's work.
+    pub const CHANGES: [Self; 13] = [
         Self::Log,
         Self::Replica,
         Self::Fetch,
@@ -196,6 +200,7 @@ impl AnyEvent<'_> {
             Self::Exchange(_) => EventKind::Exchange,
             Self::Inspection(_) => EventKind::Inspection,
             Self::Handler(_) => EventKind::Handler,
+            Self::GroupOperation(_) => EventKind::GroupOperation,
             Self::Simulator(_) => EventKind::Simulator,
         }
     }

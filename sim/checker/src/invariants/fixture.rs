@@ -52,7 +52,7 @@ pub struct Fixture {
     check: Box<dyn Check>,
     /// The cluster state that results from the events so far.
     pub ledger: Ledger,
-    at: SimTime,
+    pub at: SimTime,
     /// The first violation, or `Ok` if there has been none.
     pub verdict: Result<(), String>,
 }

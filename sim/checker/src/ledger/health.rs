@@ -25,7 +25,7 @@ use metadata::{
 use protocol::ids::{BrokerId, LeaderEpoch, MetadataOffset, Offset, TopicPartition};
 use scenario::{
     ClusterSpec, Scenario,
-    fault::{DiskEffect, FaultKind, NetworkEffect},
+    fault::{DiskEffect, FaultKind, NetworkEffect, ProcessEffect},
 };
 use std::time::Duration;
 use storage::event::LogEvent;
@@ -67,6 +67,13 @@ impl DisturbanceKind {
         matches!(self, Self::Fault(fault) if fault.pauses_node())
     }
 
+    /// Returns whether a process that stays up can run late, or can wait for its disk.
+    fn hinders_tasks(self) -> bool {
+        let Self::Fault(fault) = self else { return false };
+        let effects = fault.effects();
+        matches!(effects.process, ProcessEffect::Slow | ProcessEffect::Paused) || effects.disk != DiskEffect::None
+    }
+
     fn holds_messages(self) -> bool {
         matches!(self, Self::Fault(fault) if fault.effects().network == NetworkEffect::MessagesHeld)
     }
@@ -88,6 +95,8 @@ struct Disturbance {
     kind: DisturbanceKind,
     impairs: Impairment,
     began_at: SimTime,
+    /// When its fault has ended.
+    ended_at: SimTime,
     /// When its last effect ends.
     until: SimTime,
 }
@@ -108,6 +117,7 @@ impl Disturbance {
         let delays_messages = self.kind.holds_messages();
         let aftermath = if delays_messages { AFTERMATH_MAX } else { (now - self.began_at).min(AFTERMATH_MAX) };
         let cached = if matches!(self.impairs, Impairment::Connecting(..)) { DNS_AFTERMATH } else { Duration::ZERO };
+        self.ended_at = now;
         self.until = now + aftermath + cached + allowance;
     }
 }
@@ -241,6 +251,13 @@ impl Health {
         on_nodes.filter(|it| it.affects(&[node])).map(|it| it.until).max().unwrap_or(SimTime::START)
     }
 
+    /// Returns the time since which no fault of its process or its disks can have kept a node from running its timers.
+    pub fn unhindered_since(&self, node: BrokerId) -> SimTime {
+        let hindrances = self.disturbances.iter().filter(|disturbance| disturbance.kind.hinders_tasks());
+        let on_node = hindrances.filter(|disturbance| disturbance.affects(&[node]));
+        on_node.map(|disturbance| disturbance.ended_at).max().unwrap_or(SimTime::START)
+    }
+
     /// Returns the time since which no message of a node can have reached the others, or [`SimTime::NEVER`].
     pub fn silent_since(&self, node: BrokerId) -> SimTime {
         let mut silenced_at = SimTime::NEVER;
@@ -287,7 +304,14 @@ impl Health {
     }
 
     fn begin(&mut self, id: Option<u32>, kind: DisturbanceKind, impairs: Impairment, now: SimTime) {
-        self.disturbances.push(Disturbance { id, kind, impairs, began_at: now, until: SimTime::NEVER });
+        self.disturbances.push(Disturbance {
+            id,
+            kind,
+            impairs,
+            began_at: now,
+            ended_at: SimTime::NEVER,
+            until: SimTime::NEVER,
+        });
     }
 
     fn end_all(&mut self, kind: DisturbanceKind, node: BrokerId, now: SimTime) {

@@ -72,6 +72,7 @@ impl Ledger {
             | AnyEvent::Tenant(_)
             | AnyEvent::Mirror(_)
             | AnyEvent::Handler(_)
+            | AnyEvent::GroupOperation(_)
             | AnyEvent::Inspection(_) => {}
         }
 

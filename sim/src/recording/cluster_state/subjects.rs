@@ -2,7 +2,7 @@
 
 use super::{ClusterState, TableId, tracker::Wording};
 use crate::{event::observed::AnyEvent, ledger::Ledger};
-use broker::event::ReplicaEvent;
+use broker::event::{GroupOperationEvent, ReplicaEvent};
 use collections::SortedSet;
 use metadata::record::Record;
 use protocol::{guard::MessageLimits, ids::TopicPartition, tree::Format};
@@ -23,6 +23,10 @@ pub(super) fn of_event(event: AnyEvent<'_>, ledger: &Ledger, wording: &Wording) 
         AnyEvent::ShareClient(event) => vec![group(&event.group)],
         AnyEvent::Exchange(exchange) => exchange.subject().group.map(group).into_iter().collect(),
         AnyEvent::Handler(_) => requested_group(ledger).map(TableId::Group).into_iter().collect(),
+        AnyEvent::GroupOperation(GroupOperationEvent::Ended { decisions, .. }) => {
+            let decided = decisions.iter().map(|decision| group(&decision.group));
+            requested_group(ledger).map(TableId::Group).into_iter().chain(decided).collect()
+        }
         AnyEvent::Client(event) => {
             let (topic, index) = event.topic_partition();
             vec![TableId::Partition(format!("{topic}-{index}"))]

@@ -46,7 +46,10 @@ impl StateTracker {
 
     /// Appends to `entries` what an event has changed. They must already have the event's own entries.
     pub fn observe(&mut self, observed: &ObservedEvent<'_>, ledger: &Ledger, entries: &mut Vec<RecordingEntry>) {
-        if matches!(observed.event, AnyEvent::Handler(_) | AnyEvent::Exchange(_) | AnyEvent::Inspection(_)) {
+        if matches!(
+            observed.event,
+            AnyEvent::Handler(_) | AnyEvent::GroupOperation(_) | AnyEvent::Exchange(_) | AnyEvent::Inspection(_)
+        ) {
             return;
         }
 

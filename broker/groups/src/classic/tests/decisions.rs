@@ -101,3 +101,15 @@ fn heartbeat_decides_nothing() {
     fixture.advance_with_heartbeats(2 * SESSION, &[&ids[0], &ids[1]]);
     assert_eq!(fixture.group.take_decisions(), []);
 }
+
+#[test]
+fn new_member_that_has_sent_a_heartbeat_is_removed_for_its_session() {
+    let (mut fixture, ids) = settled();
+    fixture.join(new_member("cat"));
+    let new = fixture.group.members.ids().into_iter().find(|id| !ids.contains(id)).unwrap();
+    assert_eq!(fixture.heartbeat(&new), Err(ErrorCode::RebalanceInProgress));
+    fixture.advance_with_heartbeats(SESSION, &[&ids[0], &ids[1]]);
+
+    let expiry = "removes cat from group g: its session expired after 10.0 s without a heartbeat (session.timeout.ms)";
+    assert_eq!(decided(&mut fixture).last().unwrap(), expiry);
+}

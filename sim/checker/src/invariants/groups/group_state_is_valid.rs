@@ -3,44 +3,28 @@
 //!
 //! For example, no partition is in the target assignments of two members, and no member's epoch is ahead of its
 //! group's. The function `defect` has the list. Few of these rules concern classic groups, and none concerns share
-//! groups. `group_coordinator_matches_model` checks the responses, except for one that depends on time: a classic member
-//! does not get `UNKNOWN_MEMBER_ID` just after its coordinator has loaded it. Likewise, a static member that misses a
-//! rebalance is in the next generation as long as its session lasts (KIP-345).
+//! groups. `group_coordinator_matches_model` checks when the members and the epochs change.
 //!
-//! A response is checked only if the group's records are committed, and neither they nor the coordinator changed during
-//! the request. A group is excused if the faults destroyed its records, or once a write to its partition of
-//! `__consumer_offsets` has failed.
+//! A group is excused if the faults destroyed its records, or once a write to its partition of `__consumer_offsets` has
+//! failed.
 
-use crate::event::Exchange;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
-use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::{ClassicGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record, TopicPartitions};
-use metadata::config::broker_keys;
-use protocol::{
-    api,
-    error_code::ErrorCode,
-    ids::{Offset, PartitionIndex, TopicId, TopicPartition},
-};
-use std::time::Duration;
+use protocol::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
 use storage::event::LogEvent;
 
-/// Coordinators count time in whole milliseconds.
-const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
-
-/// Checks each batch that changes a group, and each response to a member during which the group has not changed.
+/// Checks each batch that changes a group.
 pub const INVARIANT: Invariant = Invariant {
     name: "group_state_is_valid",
-    description: "a group's records form a valid state, and a new coordinator keeps its members",
-    ..Invariant::stateful::<GroupStateIsValid>(&[EventKind::Replica, EventKind::Log, EventKind::Exchange])
+    description: "a group's records form a valid state",
+    ..Invariant::stateful::<GroupStateIsValid>(&[EventKind::Replica, EventKind::Log])
 };
 
 #[derive(Default)]
 struct GroupStateIsValid {
-    /// When a record other than an offset was last written for each group.
-    changed_at: SortedMap<String, SimTime>,
     /// The partitions that have had a failed write.
     failed: SortedSet<TopicPartition>,
 }
@@ -48,8 +32,6 @@ struct GroupStateIsValid {
 /// A group as its records describe it.
 #[derive(Default)]
 struct LoggedGroup<'a> {
-    /// The offset after its last record.
-    end: Offset,
     classic: Option<&'a ClassicGroupValue>,
     epoch: Option<i32>,
     target_epoch: Option<i32>,
@@ -81,8 +63,7 @@ fn is_led_by_member(group: &ClassicGroupValue) -> bool {
 impl<'a> LoggedGroup<'a> {
     fn before(ledger: &'a Ledger, name: &'a str, limit: Offset) -> Self {
         let mut group = Self::default();
-        for (end, record) in ledger.groups.membership(name).take_while(|(end, _)| *end <= limit) {
-            group.end = end;
+        for (_, record) in ledger.groups.membership(name).take_while(|(end, _)| *end <= limit) {
             match record {
                 Record::ClassicGroup { value, .. } => group.classic = value.as_ref(),
                 Record::ConsumerGroup { value, .. } => group.epoch = value.as_ref().map(|value| value.epoch.0),
@@ -123,13 +104,7 @@ impl<'a> LoggedGroup<'a> {
             return Some("two members have one instance id");
         }
 
-        if let Some(defect) = self.assignment_defect() {
-            return Some(defect);
-        }
-        if self.epoch == old.epoch && !self.has_subscriptions_of(old) {
-            return Some("its subscriptions have changed within a group epoch");
-        }
-        None
+        self.assignment_defect()
     }
 
     /// Says what is wrong with the target assignment, or with the members' progress towards it.
@@ -158,116 +133,12 @@ impl<'a> LoggedGroup<'a> {
         None
     }
 
-    /// Compares the subscribed topic names. A static member counts by its instance id, which outlasts its member id.
-    fn has_subscriptions_of(&self, other: &Self) -> bool {
-        let subscriptions = |group: &Self| -> SortedMap<&'a str, _> {
-            let subscribers = group.members.iter().filter(|(_, member)| !member.topics.is_empty());
-            subscribers.map(|(id, &member)| (member.instance.as_deref().unwrap_or(id), &member.topics)).collect()
-        };
-        subscriptions(self) == subscriptions(other)
-    }
-
-    /// Returns whether its members could form a classic group.
-    fn is_all_classic(&self) -> bool {
-        let protocols = |it: &&'a MemberValue| it.classic.iter().flat_map(|it| &it.protocols).map(|(name, _)| name);
-        let is_common = |name| self.members.values().all(|member| protocols(member).any(|other| other == name));
-        self.members.values().take(1).flat_map(protocols).any(is_common)
-    }
-
     fn target(&self, id: &str) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
         self.targets.get(id).into_iter().flat_map(|it| partitions(it))
     }
-
-    /// Returns whether a dynamic member cannot have been removed by a coordinator that took over at `leads_since`.
-    /// A classic group writes no record when it removes a member. But each has new timeouts after a failover.
-    fn must_keep_classic_member(&self, ledger: &Ledger, name: &str, id: &str, leads_since: SimTime) -> bool {
-        let Some(classic) = self.classic else { return false };
-        let mut dynamic_members = classic.members.iter().filter(|member| member.instance.is_none());
-        let Some(member) = dynamic_members.find(|member| *member.member == *id) else { return false };
-        let Some(session) = ledger.sessions.member(name, id) else { return false };
-
-        let timeout_ms = member.session_timeout_ms.min(member.rebalance_timeout_ms);
-        let timeout = Duration::from_millis(u64::from(timeout_ms.unsigned_abs()));
-        ledger.now < leads_since + timeout / 2 && !session.has_left
-    }
-}
-
-/// Returns whether the next generation lacks a static member that has neither left nor been replaced, and whose session
-/// lasts. A later generation may lack it, because it then owes a SyncGroup (`GroupMetadataManager.expirePendingSync`).
-fn evicts_static_member(ledger: &Ledger, name: &str, old: &ClassicGroupValue, new: &ClassicGroupValue) -> bool {
-    let Some(sessions) = ledger.sessions.groups.get(name) else { return false };
-    let Some(tp) = ledger.metadata.offsets_partition(name) else { return false };
-    if new.generation.0 - 1 != old.generation.0 || !ledger.clocks.are_exact() {
-        return false;
-    }
-
-    for member in &old.members {
-        if member.instance.is_none() || new.members.iter().any(|kept| kept.instance == member.instance) {
-            continue;
-        }
-        let Some(session) = ledger.sessions.member(name, &member.member) else { continue };
-        let Some((confirmed_at, coordinator)) = session.confirmed_at.zip(session.confirmed_by) else { continue };
-
-        let leader_epoch = ledger.nodes.replica(coordinator, tp).and_then(|replica| replica.leading);
-        let has_same_coordinator = leader_epoch.is_some_and(|epoch| ledger.groups.is_latest(tp, epoch))
-            && ledger.health.role_changed_at(coordinator, tp) < confirmed_at;
-        let may_be_replaced =
-            sessions.members.values().any(|other| other.is_static && other.appeared_at > confirmed_at);
-        let expires_at = confirmed_at + Duration::from_millis(u64::from(member.session_timeout_ms.unsigned_abs()));
-        if session.is_settled_in(old.generation.0)
-            && has_same_coordinator
-            && !may_be_replaced
-            && ledger.now + TIMER_RESOLUTION < expires_at
-        {
-            return true;
-        }
-    }
-    false
 }
 
 impl GroupStateIsValid {
-    fn wrong_batch(&mut self, ledger: &Ledger, name: &str, base_offset: Offset, end: Offset) -> Option<&'static str> {
-        self.changed_at.insert(name.to_owned(), ledger.now);
-        let [old, new] = [base_offset, end].map(|limit| LoggedGroup::before(ledger, name, limit));
-        let may_downgrade = !ledger.setup.has_property(broker_keys::GROUP_CONSUMER_MIGRATION_POLICY)
-            && !ledger.setup.has_property(broker_keys::GROUP_MAX_SIZE);
-        if let Some((old, new)) = old.classic.zip(new.classic)
-            && evicts_static_member(ledger, name, old, new)
-        {
-            return Some("it has removed a static member whose session has not expired");
-        }
-        new.defect(&old)
-            .or((may_downgrade && new.is_all_classic()).then_some("it was not downgraded to a classic group"))
-    }
-
-    /// Says what is wrong with a response to a member, if the group's records determine that response.
-    fn wrong_response(&self, ledger: &Ledger, name: &str, exchange: &Exchange) -> Option<String> {
-        let id = exchange.member()?;
-        let tp = ledger.metadata.offsets_partition(name)?;
-        let leader_epoch = ledger.nodes.replica(exchange.broker, tp)?.leading?;
-        if !ledger.groups.is_latest(tp, leader_epoch) {
-            return None;
-        }
-
-        // The state behind the response is known only if it is committed, and has not changed during the request.
-        let leads_since = ledger.health.role_changed_at(exchange.broker, tp);
-        let changed_at = *self.changed_at.get(name)?;
-        if leads_since.max(changed_at) >= exchange.sent_at {
-            return None;
-        }
-        let group = LoggedGroup::before(ledger, name, Offset(i64::MAX));
-        if group.end > ledger.committed.true_high_watermark(tp) {
-            return None;
-        }
-
-        let mut errors = exchange.answers().into_iter().map(|entry| entry.error());
-        let error = errors.find(|error| !error.is_none()).unwrap_or(ErrorCode::None);
-
-        let is_forgotten =
-            error == ErrorCode::UnknownMemberId && group.must_keep_classic_member(ledger, name, id, leads_since);
-        is_forgotten.then(|| format!("{exchange} returned {error} to {id}, but its new coordinator has just loaded it"))
-    }
-
     fn verdict(&self, ledger: &Ledger, name: &str, what: &str) -> Result<(), String> {
         let has_failed = ledger.metadata.offsets_partition(name).is_some_and(|tp| self.failed.contains(&tp));
         let is_excused = ledger.exemption_rules().has_group_lost_state(name)
@@ -288,23 +159,10 @@ impl Check for GroupStateIsValid {
             {
                 let changes = records.iter().filter(|it| !matches!(it, Record::Offset { .. }) && !it.is_no_op());
                 for name in changes.map(Record::group).collect::<SortedSet<_>>() {
-                    if let Some(what) = self.wrong_batch(ledger, name, *base_offset, *end) {
+                    let old = LoggedGroup::before(ledger, name, *base_offset);
+                    if let Some(what) = LoggedGroup::before(ledger, name, *end).defect(&old) {
                         self.verdict(ledger, name, what)?;
                     }
-                }
-            }
-            AnyEvent::Exchange(exchange)
-                if exchange.is(&[
-                    api::JOIN_GROUP,
-                    api::SYNC_GROUP,
-                    api::HEARTBEAT,
-                    api::LEAVE_GROUP,
-                    api::CONSUMER_GROUP_HEARTBEAT,
-                ]) && exchange.response().is_some() =>
-            {
-                let name = exchange.request().text("group_id");
-                if let Some(what) = self.wrong_response(ledger, name, exchange) {
-                    self.verdict(ledger, name, &what)?;
                 }
             }
             _ => {}
@@ -317,11 +175,9 @@ impl Check for GroupStateIsValid {
 mod tests {
     use super::*;
     use crate::invariants::fixture::{
-        Fixture, assert_violation, assignment, classic_heartbeat, classic_join, classic_sync, epoch, generation,
-        generation_with_member, orders,
+        Fixture, assert_violation, assignment, epoch, generation, generation_with_member, orders,
     };
     use groups::ids::GroupEpoch;
-    use protocol::topic_name::OFFSETS_TOPIC;
 
     fn verdict(records: Vec<Record>) -> Result<(), String> {
         Fixture::new(INVARIANT).cluster().groups(0, 1, records).verdict
@@ -378,30 +234,8 @@ mod tests {
     }
 
     #[test]
-    fn check_fails_when_rebalance_removes_static_member_within_its_session() {
-        let removed_after = |seconds, instance| {
-            let mut first = generation_with_member(1, "a", instance);
-            if let Record::ClassicGroup { value: Some(group), .. } = &mut first {
-                group.leader = Some("a".into());
-            }
-            let mut fixture = Fixture::new(INVARIANT).coordinator(OFFSETS_TOPIC).wait(1).groups(0, 0, vec![first]);
-            for messages in [classic_join(), classic_sync("a"), classic_heartbeat(ErrorCode::None)] {
-                fixture = fixture.exchange(1, messages).wait(1);
-            }
-            fixture.wait(seconds).groups(1, 0, vec![generation(2)]).verdict
-        };
-        assert_violation(removed_after(1, Some("instance")), "removed a static member");
-        assert_eq!(removed_after(3, Some("instance")), Ok(()));
-        assert_eq!(removed_after(1, None), Ok(()));
-    }
-
-    #[test]
     fn check_fails_when_epochs_of_consumer_group_do_not_fit() {
         assert_eq!(changed(vec![epoch(5), subscription("a", "a", "bills")]), Ok(()));
-        assert_violation(
-            changed(vec![subscription("a", "a", "bills")]),
-            "subscriptions have changed within a group epoch",
-        );
         assert_violation(changed(vec![target_epoch(5)]), "its assignment epoch is above its group epoch");
         assert_violation(changed(vec![target_epoch(3)]), "a member epoch is above its assignment epoch");
     }

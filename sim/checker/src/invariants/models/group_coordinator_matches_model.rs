@@ -1,55 +1,76 @@
-//! Pure. The reference model of the group coordinator: who is a member, who may commit, and which offsets a group has.
+//! Pure. The reference model of the group coordinator: who is a member, when a group rebalances, who may commit, and which
+//! offsets a group has.
 //!
-//! Suppose that the log has the member `a` in member epoch 5, and `a` got the partition `orders-0` in epoch 4. Its commit
-//! for that partition with epoch 4 or 5 must succeed, and must write the offset, the leader epoch and the metadata that
-//! it has sent. With epoch 3 or 6 it must get `STALE_MEMBER_EPOCH`, and must write nothing.
+//! Suppose that `a` and `b` are in a classic group, `b` has a session timeout of 4 s, and its last heartbeat has arrived at
+//! 10 s. At 14 s by its own clock, and no earlier, the coordinator must remove `b` with the reason `session-expired` and start
+//! a rebalance. When `a` joins again, it must get the next generation at once.
 //!
-//! The model replays the log of each coordinator's own replica, so it also knows what a deposed coordinator must answer.
-//! It knows the offsets, the consumer groups, the streams groups and the members of share groups exactly. A classic
-//! group logs only the end of a rebalance, and [`classic`] explains which answers that leaves open.
+//! The model has two halves:
 //!
-//! Other invariants judge the assignments that an assignor computes, the times at which members and offsets expire, the
-//! producer of a TxnOffsetCommit, and the errors that [`is_undecided`] lists. For OffsetFetch, the model does decide which
-//! response a broker must give if it cannot serve the group. Only while the broker may have lost the controller does it
-//! accept two codes, because no event shows when the broker notices that.
+//! - It runs each [`operation`] of a coordinator on its own copy of each classic group and consumer group, with [`timers`]
+//!   of its own. That gives the decisions, the records and the [`answers`] about membership. `docs/audit.md` lists where
+//!   these rules differ from Kafka's.
+//! - It replays the log of each coordinator's own replica, and judges the other responses by the state in which one of
+//!   their polls has found the group. So it also knows what a deposed coordinator must answer.
+//!
+//! Other invariants judge the assignments that an assignor computes, the timers of share groups and streams groups, the
+//! expiry of offsets, the producer of a TxnOffsetCommit, and the errors that [`is_undecided`] lists. For OffsetFetch, the
+//! model does decide which response a broker must give if it cannot serve the group. Only while the broker may have lost the
+//! controller does it accept two codes, because no event shows when the broker notices that.
 
+mod answers;
+mod changes;
 mod classic;
 mod consumer;
 mod descriptions;
 mod group;
-mod members;
 mod offsets;
+mod operation;
+mod schedule;
+mod settings;
+mod share;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod timers;
 
 use super::ReferenceModel;
-use crate::event::ClusterEvent;
+use crate::event::{ClusterEvent, RequestId};
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{BatchContents, Exemption, ServedRequest};
-use broker_events::{OffsetsAction, ReplicaEvent};
+use answers::OwedAnswer;
+use broker_events::{GroupOperationEvent, OffsetsAction, ReplicaEvent};
+use classic::ClassicGroup;
 use collections::{SortedMap, SortedSet};
-use group::Group;
+use consumer::KnownTopics;
+use group::{Group, Protocol};
 use groups::{ids::GroupId, record::Record};
-use members::LoggedAssignments;
-use metadata::image::Image;
+use metadata::{config::broker_keys, image::Image};
+use operation::LiveGroup;
 use protocol::{
     acl::ResourceType,
     api::{self, ApiKey},
     coordinator::partition_for,
     error_code::ErrorCode,
-    ids::{BrokerId, LeaderEpoch, Offset, TopicPartition},
-    messages::{self as wire, ConsumerGroupHeartbeatRequest, HeartbeatRequest},
+    ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, TopicPartition},
+    messages::{self as wire, ConsumerGroupHeartbeatRequest},
     topic_name::OFFSETS_TOPIC,
     transaction::ProducerIdAndEpoch,
 };
+use schedule::{Announcement, EndedOperation, UnjudgedRecords};
+use settings::Settings;
 use std::{fmt::Debug, sync::Arc};
 
 /// Compares each response of a group coordinator, and what the request has written, with Kafka's rules.
 pub const INVARIANT: Invariant = Invariant {
     name: "group_coordinator_matches_model",
-    description: "a group coordinator accepts, rejects, writes and returns what follows from its log and the request",
-    ..Invariant::model::<GroupCoordinators>(&[EventKind::Handler, EventKind::Replica, EventKind::Simulator])
+    description: "a group coordinator decides, writes and returns what follows from its log, its requests and its clock",
+    ..Invariant::model::<GroupCoordinators>(&[
+        EventKind::Handler,
+        EventKind::GroupOperation,
+        EventKind::Replica,
+        EventKind::Simulator,
+    ])
 };
 
 /// The violation of a response that says nothing about one of its groups.
@@ -58,6 +79,7 @@ const OMITTED: &str = "omitted the group";
 #[derive(Default)]
 struct GroupCoordinators {
     brokers: SortedMap<BrokerId, Coordinator>,
+    known_topics: KnownTopics,
 }
 
 /// The group coordinator of one incarnation of a broker.
@@ -66,7 +88,10 @@ struct Coordinator {
     image: Arc<Image>,
     /// The partitions that it has loaded in their current leader epoch.
     shards: SortedMap<TopicPartition, Shard>,
-    assignments: LoggedAssignments,
+    /// Its configuration by `image`, once an operation has needed it.
+    settings: Option<Settings>,
+    /// The answers to the requests that have reached their group, and have no response yet.
+    answers: SortedMap<RequestId, OwedAnswer>,
 }
 
 /// The groups of one partition of `__consumer_offsets`.
@@ -75,12 +100,17 @@ struct Shard {
     /// The ordinal of the event at which it was loaded.
     loaded_at: u64,
     groups: SortedMap<GroupId, Arc<Group>>,
+    live: SortedMap<GroupId, LiveGroup>,
+    announcement: Announcement,
+    unjudged: SortedMap<GroupId, UnjudgedRecords>,
+    /// The time until which the timers rest, because they could not write.
+    timers_retry_at: MonotonicMillis,
     /// Why the ledger may not know the records that the coordinator has loaded.
     exemption: Option<Exemption>,
     /// The groups that may lack a record, which compaction has removed in favour of one that was then lost.
     incomplete_groups: SortedSet<GroupId>,
-    /// A response that is right only if the shard had stopped serving, which no event shows. If the shard writes again
-    /// without a reload, it had not.
+    /// A response that is right only if the shard had stopped serving, which no event shows. If the shard runs another
+    /// operation without a reload, it had not.
     suspicion: Option<String>,
 }
 
@@ -93,6 +123,8 @@ struct Poll {
     exemption: Option<Exemption>,
     before: Arc<Group>,
     after: Arc<Group>,
+    /// The classic group in memory, before the poll.
+    classic: Arc<ClassicGroup>,
     /// The records with which the poll has changed the group.
     written: Vec<Record>,
     /// The producer of the transaction that has these records.
@@ -131,17 +163,10 @@ fn is_undecided(api: ApiKey, error: ErrorCode) -> bool {
         | InvalidTxnState
         | TransactionAbortable
         | ConcurrentTransactions => api == api::TXN_OFFSET_COMMIT,
-        InvalidSessionTimeout | InconsistentGroupProtocol | MemberIdRequired => api == api::JOIN_GROUP,
         StreamsInvalidTopology => api == api::STREAMS_GROUP_HEARTBEAT,
         UnsupportedVersion if api == api::STREAMS_GROUP_DESCRIBE => true,
-        InvalidRequest | UnsupportedVersion | UnsupportedAssignor | InvalidRegularExpression | GroupMaxSizeReached => {
-            matches!(
-                api,
-                api::JOIN_GROUP
-                    | api::CONSUMER_GROUP_HEARTBEAT
-                    | api::SHARE_GROUP_HEARTBEAT
-                    | api::STREAMS_GROUP_HEARTBEAT
-            )
+        InvalidRequest | UnsupportedVersion | GroupMaxSizeReached => {
+            matches!(api, api::SHARE_GROUP_HEARTBEAT | api::STREAMS_GROUP_HEARTBEAT)
         }
         _ => is_unavailable(error),
     }
@@ -150,6 +175,55 @@ fn is_undecided(api: ApiKey, error: ErrorCode) -> bool {
 /// Compares a part of a response or a record with what it must be.
 fn require_equal<T: PartialEq + Debug>(what: &str, found: T, expected: T) -> Result<(), String> {
     if found == expected { Ok(()) } else { Err(format!("{what} {found:?} instead of {expected:?}")) }
+}
+
+/// Checks that a failover cannot undo the state from which a response follows (`CoordinatorRuntime`). That state ends
+/// at `changed_until`.
+fn require_committed(
+    ledger: &Ledger,
+    served: &ServedRequest,
+    changed_until: Option<(TopicPartition, Offset)>,
+) -> Result<(), String> {
+    let Some((tp, end)) = changed_until else { return Ok(()) };
+    let Some(replica) = ledger.nodes.replica(served.node, tp) else { return Ok(()) };
+    // A replica that has stepped down since the commit may have lowered its high watermark.
+    if replica.leading.is_some() && replica.high_watermark < end {
+        return Err(format!(
+            "responded at the high watermark {}, before offset {} was committed",
+            replica.high_watermark,
+            end.plus(-1)
+        ));
+    }
+    Ok(())
+}
+
+/// Describes a group for a violation.
+fn describe_group(group: &Group, classic: &ClassicGroup) -> String {
+    match group.protocol() {
+        Protocol::Classic if !group.has_records() && !classic.is_in_use() => "not in the log".to_owned(),
+        Protocol::Classic => classic.to_string(),
+        Protocol::Consumer => group.consumer.to_string(),
+        Protocol::Share => format!("a share group with {:?}", group.share.assignments),
+        Protocol::Streams => format!("a streams group with {:?}", group.streams.assignments),
+    }
+}
+
+impl Poll {
+    fn must_exist(&self) -> bool {
+        self.before.has_records() || self.classic.is_in_use()
+    }
+
+    /// Returns the allowed codes, given those of a group that exists and that of one that does not.
+    fn or_if_absent(&self, mut if_present: Vec<ErrorCode>, if_absent: ErrorCode) -> Vec<ErrorCode> {
+        if self.must_exist() {
+            return if_present;
+        }
+        if !self.before.may_be_in_memory {
+            if_present.clear();
+        }
+        if_present.push(if_absent);
+        if_present
+    }
 }
 
 impl<'a> Decision<'a> {
@@ -186,23 +260,8 @@ impl<'a> Decision<'a> {
             let names: SortedSet<&str> = allowed.iter().map(|error| error.name()).collect();
             return Err(format!("returned {error} instead of {}", Vec::from_iter(names).join(" or ")));
         }
-        self.check_committed()?;
+        require_committed(self.ledger, self.served, self.poll.after.changed_until)?;
         Ok(error.is_none())
-    }
-
-    /// Checks that a failover cannot undo the state from which the response follows (`CoordinatorRuntime`).
-    fn check_committed(self) -> Result<(), String> {
-        let Some((tp, end)) = self.poll.after.changed_until else { return Ok(()) };
-        let Some(replica) = self.ledger.nodes.replica(self.served.node, tp) else { return Ok(()) };
-        // A replica that has stepped down since the commit may have lowered its high watermark.
-        if replica.leading.is_some() && replica.high_watermark < end {
-            return Err(format!(
-                "responded at the high watermark {}, before offset {} was committed",
-                replica.high_watermark,
-                end.plus(-1)
-            ));
-        }
-        Ok(())
     }
 
     /// Like [`Self::check_part`], for the code of the whole request, which must write nothing unless it is accepted.
@@ -214,19 +273,33 @@ impl<'a> Decision<'a> {
         Ok(is_accepted)
     }
 
-    fn check(self, assignments: &LoggedAssignments) -> Result<(), String> {
-        members::check_size(self)?;
+    /// Checks that the request has not made a share group or a streams group larger than its limit.
+    fn check_size(self) -> Result<(), String> {
+        let before = self.group();
+        let after = &self.poll.after;
+        let (size_before, size, key) = match before.protocol() {
+            Protocol::Classic | Protocol::Consumer => return Ok(()),
+            Protocol::Share => {
+                (before.share.members.len(), after.share.members.len(), broker_keys::GROUP_SHARE_MAX_SIZE)
+            }
+            Protocol::Streams => {
+                (before.streams.members.len(), after.streams.members.len(), broker_keys::GROUP_STREAMS_MAX_SIZE)
+            }
+        };
+        if size > size_before && size > self.ledger.configs().broker_value(self.served.node, key) {
+            return Err(format!("admitted member number {size} instead of returning GROUP_MAX_SIZE_REACHED"));
+        }
+        Ok(())
+    }
+
+    fn check(self) -> Result<(), String> {
+        self.check_size()?;
         match self.served.head.api_key {
             api::OFFSET_COMMIT | api::TXN_OFFSET_COMMIT => offsets::check_commit(self),
             api::OFFSET_FETCH => offsets::check_fetch(self),
             api::OFFSET_DELETE => offsets::check_offset_deletion(self),
             api::DELETE_GROUPS => offsets::check_group_deletion(self),
-            api::JOIN_GROUP => members::check_join(self),
-            api::SYNC_GROUP => members::check_sync(self, assignments),
-            api::HEARTBEAT => members::check_heartbeat(self),
-            api::LEAVE_GROUP => members::check_leave(self),
-            api::CONSUMER_GROUP_HEARTBEAT => members::check_consumer_heartbeat(self),
-            api::SHARE_GROUP_HEARTBEAT => members::check_share_heartbeat(self),
+            api::SHARE_GROUP_HEARTBEAT => share::check_heartbeat(self),
             api::STREAMS_GROUP_HEARTBEAT => streams::check_heartbeat(self),
             api::STREAMS_GROUP_DESCRIBE => streams::check_description(self),
             api::DESCRIBE_GROUPS => descriptions::check_classic(self),
@@ -243,11 +316,6 @@ fn named_groups(served: &ServedRequest) -> Option<Vec<&wire::GroupId>> {
         api::OFFSET_COMMIT => &served.request::<wire::OffsetCommitRequest>()?.group_id,
         api::TXN_OFFSET_COMMIT => &served.request::<wire::TxnOffsetCommitRequest>()?.group_id,
         api::OFFSET_DELETE => &served.request::<wire::OffsetDeleteRequest>()?.group_id,
-        api::JOIN_GROUP => &served.request::<wire::JoinGroupRequest>()?.group_id,
-        api::SYNC_GROUP => &served.request::<wire::SyncGroupRequest>()?.group_id,
-        api::HEARTBEAT => &served.request::<HeartbeatRequest>()?.group_id,
-        api::LEAVE_GROUP => &served.request::<wire::LeaveGroupRequest>()?.group_id,
-        api::CONSUMER_GROUP_HEARTBEAT => &served.request::<ConsumerGroupHeartbeatRequest>()?.group_id,
         api::SHARE_GROUP_HEARTBEAT => &served.request::<wire::ShareGroupHeartbeatRequest>()?.group_id,
         api::STREAMS_GROUP_HEARTBEAT => &served.request::<wire::StreamsGroupHeartbeatRequest>()?.group_id,
         api::STREAMS_GROUP_DESCRIBE => {
@@ -275,13 +343,22 @@ impl Shard {
         let exemption = ledger.losses.is_superseded(observed.broker, tp).then_some(Exemption::SupersededReplica);
         let removed = ledger.contents().group_records_with_lost_successor(observed.broker, tp, Offset(i64::MAX));
         let incomplete_groups = removed.iter().map(|record| record.group().clone()).collect();
-        let loaded_at = observed.ordinal;
-        let mut shard =
-            Self { leader_epoch, loaded_at, groups: SortedMap::new(), exemption, incomplete_groups, suspicion: None };
+        let mut shard = Self {
+            leader_epoch,
+            loaded_at: observed.ordinal,
+            groups: SortedMap::new(),
+            live: SortedMap::new(),
+            announcement: Announcement::Load,
+            unjudged: SortedMap::new(),
+            timers_retry_at: MonotonicMillis(0),
+            exemption,
+            incomplete_groups,
+            suspicion: None,
+        };
 
         for batch in ledger.contents().coordinator_log(observed.broker, tp, Offset(i64::MAX)) {
             match batch {
-                Some(batch) => shard.apply(batch, loaded_at),
+                Some(batch) => shard.apply(batch),
                 None => shard.exemption = Some(Exemption::UnreportedWrite),
             }
         }
@@ -295,12 +372,32 @@ impl Shard {
         self.exemption.or(self.incomplete_groups.contains(group).then_some(Exemption::LossInPartition))
     }
 
+    fn group(&self, id: &str) -> Arc<Group> {
+        self.groups.get(id).cloned().unwrap_or_default()
+    }
+
+    fn classic(&self, id: &str) -> Arc<ClassicGroup> {
+        self.live.get(id).map(|live| live.classic.clone()).unwrap_or_default()
+    }
+
+    /// Keeps a record about members for the end of its operation, before it is applied.
+    fn note_unjudged(&mut self, record: &Record) {
+        if matches!(record, Record::Offset { .. } | Record::Share { .. } | Record::PartitionMetadata { .. }) {
+            return;
+        }
+        let id = record.group();
+        if !self.unjudged.contains_key(id) {
+            self.unjudged.insert(id.clone(), UnjudgedRecords { before: self.group(id), records: Vec::new() });
+        }
+        self.unjudged.get_mut(id).expect("the group was just added").records.push(record.clone());
+    }
+
     fn group_mut(&mut self, id: &GroupId) -> &mut Group {
         let group = self.groups.entry(id.clone()).or_default();
         Arc::make_mut(group)
     }
 
-    fn apply(&mut self, batch: &BatchContents, ordinal: u64) {
+    fn apply(&mut self, batch: &BatchContents) {
         let producer = match batch {
             BatchContents::Plain(_) => None,
             BatchContents::Transactional(producer, _) => Some(*producer),
@@ -312,7 +409,7 @@ impl Shard {
             }
         };
         for record in batch.records().iter().filter(|record| !record.is_no_op()) {
-            self.group_mut(record.group()).apply(record, producer, ordinal);
+            self.group_mut(record.group()).apply(record, producer);
         }
     }
 }
@@ -329,13 +426,11 @@ impl Coordinator {
         match event {
             ReplicaEvent::MetadataImage { .. } | ReplicaEvent::MetadataSnapshot { .. } => {
                 self.image = Arc::new(ledger.metadata.published_by(observed.broker).clone());
+                self.settings = None;
                 self.follow_image();
             }
             ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, .. } => {
                 let shard = Shard::load(ledger, observed, *partition, *leader_epoch);
-                for record in shard.groups.values().filter_map(|group| group.classic.record.as_ref()) {
-                    self.assignments.note(record);
-                }
                 self.shards.insert(*partition, shard);
                 self.follow_image();
             }
@@ -345,20 +440,10 @@ impl Coordinator {
                 ..
             } => {
                 if let Some(shard) = self.shards.get_mut(partition) {
-                    shard.apply(&BatchContents::Marker(producer.id, *result), observed.ordinal);
+                    shard.apply(&BatchContents::Marker(producer.id, *result));
                 }
             }
             _ => {}
-        }
-    }
-
-    fn note_open_join(&mut self, served: &ServedRequest) {
-        if let Some(request) = served.request::<wire::JoinGroupRequest>()
-            && let Some(shard) = self.shard_of(request.group_id.as_str())
-        {
-            let group = shard.group_mut(&request.group_id.as_str().into());
-            group.may_be_in_memory = true;
-            group.classic.open_joins.insert(served.id);
         }
     }
 
@@ -376,13 +461,14 @@ impl Coordinator {
     fn start_poll(&mut self, id: &str) -> Poll {
         let image = self.image.clone();
         let shard = self.shard_of(id).map(|shard| &*shard);
-        let before = shard.and_then(|shard| shard.groups.get(id)).cloned().unwrap_or_default();
+        let before = shard.map(|shard| shard.group(id)).unwrap_or_default();
         Poll {
             image,
             loaded_at: shard.map(|shard| shard.loaded_at),
             exemption: shard.and_then(|shard| shard.exemption_for(id)),
             after: before.clone(),
             before,
+            classic: shard.map(|shard| shard.classic(id)).unwrap_or_default(),
             written: Vec::new(),
             producer: None,
         }
@@ -395,7 +481,7 @@ impl Coordinator {
         end: Offset,
         records: &[Record],
         producer: Option<ProducerIdAndEpoch>,
-        ordinal: u64,
+        known_topics: &mut KnownTopics,
         mut cause: Option<(&ServedRequest, &mut Polls)>,
     ) -> Result<(), String> {
         // `one_coordinator` reports a write without a load.
@@ -403,24 +489,23 @@ impl Coordinator {
         let served = cause.as_ref().map(|(served, _)| *served);
         let heartbeat = served.and_then(ServedRequest::request::<ConsumerGroupHeartbeatRequest>);
         let is_commit = served.is_some_and(|served| served.is(&[api::OFFSET_COMMIT, api::TXN_OFFSET_COMMIT]));
+        let member_group = served.and_then(schedule::member_group);
 
-        let mut verdict = shard.suspicion.take().map_or(Ok(()), Err);
+        let mut verdict = Ok(());
         for record in records.iter().filter(|record| !record.is_no_op()) {
             let id = record.group();
+            shard.note_unjudged(record);
             let group = shard.group_mut(id);
             let is_cleanup = group.is_topic_cleanup(record);
             verdict = verdict.and(group.consumer.check_claims(record, heartbeat));
-            group.apply(record, producer.map(|producer| producer.id), ordinal);
+            group.apply(record, producer.map(|producer| producer.id));
             if !is_cleanup {
                 group.changed_until = Some((tp, end));
-            }
-            if let Record::ClassicGroup { value: Some(value), .. } = record {
-                self.assignments.note(value);
             }
 
             let poll = cause.as_mut().and_then(|(_, polls)| polls.get_mut(id)?.last_mut());
             let is_offset = matches!(record, Record::Offset { value: Some(_), .. });
-            let is_foreign = served.is_some() && poll.is_none() && !is_cleanup;
+            let is_foreign = served.is_some() && poll.is_none() && member_group != Some(id) && !is_cleanup;
             if is_foreign || is_offset && !is_commit {
                 verdict = Err(format!("no request has asked for {record:?}"));
             }
@@ -430,6 +515,11 @@ impl Coordinator {
             }
         }
 
+        for record in records {
+            if let Record::ConsumerGroup { group, value: Some(_) } = record {
+                known_topics.note(&shard.groups[group].consumer, &self.image);
+            }
+        }
         for (id, polls) in cause.into_iter().flat_map(|(_, polls)| polls.iter_mut()) {
             if let Some((poll, group)) = polls.last_mut().zip(shard.groups.get(id)) {
                 poll.after = group.clone();
@@ -449,12 +539,12 @@ impl Coordinator {
         let mut violation = None;
         for poll in polls.iter().filter(|poll| !has_written || !poll.written.is_empty()) {
             let decision = Decision { ledger, served, group_id, first_poll: &polls[0], poll };
-            let Err(what) = decision.check(&self.assignments) else { return Ok(()) };
+            let Err(what) = decision.check() else { return Ok(()) };
 
             // The deletion of a topic completes that of a share group at once, and the tombstones may follow later.
             if poll.before.share.is_being_deleted {
                 let deleted = Poll { before: Arc::default(), ..poll.clone() };
-                if (Decision { poll: &deleted, ..decision }).check(&self.assignments).is_ok() {
+                if (Decision { poll: &deleted, ..decision }).check().is_ok() {
                     return Ok(());
                 }
             }
@@ -466,7 +556,48 @@ impl Coordinator {
         if exemption.is_some_and(|exemption| ledger.exemptions.grant(exemption)) {
             return Ok(());
         }
-        Err(format!("{what}; {group_id} is {}", poll.before))
+        Err(format!("{what}; {group_id} is {}", describe_group(&poll.before, &poll.classic)))
+    }
+
+    /// Checks the response to a request about membership.
+    fn check_answer(&mut self, ledger: &Ledger, served: &ServedRequest) -> Result<(), String> {
+        let owed = self.answers.remove(&served.id);
+        let Some((id, error)) = answers::group_of(served).zip(answers::error_of(served)) else { return Ok(()) };
+        let id = id.as_str();
+        let Some(owed) = owed else {
+            // A shard that does not serve accepts each Heartbeat (`GroupCoordinatorService.heartbeat`).
+            if served.is(&[api::HEARTBEAT]) && error.is_none() {
+                runtime::mark!("a coordinator that has not loaded its groups accepts a heartbeat");
+                if let Some(shard) = self.shard_of(id) {
+                    shard.suspicion = Some(format!("an earlier {served} succeeded without having asked {id}"));
+                }
+                return Ok(());
+            }
+            let settings = self.settings.get_or_insert_with(|| Settings::new(ledger, &self.image, served.node));
+            return answers::check_unserved(served, error, settings);
+        };
+
+        if let Some(response) =
+            served.response::<wire::JoinGroupRequest>().filter(|_| error == ErrorCode::MemberIdRequired)
+            && let Some(live) = self.shard_of(id).and_then(|shard| shard.live.get_mut(id))
+            && let Some(pending) = Arc::make_mut(&mut live.classic).pending.get_mut(&served.id)
+        {
+            *pending = Some(response.member_id.as_str().into());
+        }
+
+        let Err(what) = owed.check(ledger, served, error) else { return Ok(()) };
+        if owed.exemption.is_some_and(|exemption| ledger.exemptions.grant(exemption)) {
+            return Ok(());
+        }
+        let poll = self.start_poll(id);
+        Err(format!("{what}; {id} is {}", describe_group(&poll.before, &poll.classic)))
+    }
+
+    /// Notes what the running operation is for.
+    fn announce(&mut self, partition: TopicPartition, announcement: Announcement) {
+        if let Some(shard) = self.shards.get_mut(&partition) {
+            shard.announcement = announcement;
+        }
     }
 }
 
@@ -493,6 +624,9 @@ impl ReferenceModel for GroupCoordinators {
     type Expected = Polls;
 
     fn before_poll(&mut self, _ledger: &Ledger, served: &ServedRequest, polls: &mut Polls) {
+        if served.is(&answers::APIS) {
+            return;
+        }
         let coordinator = self.brokers.entry(served.node).or_default();
         if polls.is_empty() {
             for id in named_groups(served).unwrap_or_default() {
@@ -500,7 +634,7 @@ impl ReferenceModel for GroupCoordinators {
             }
         }
         if served.is(&[api::LIST_GROUPS]) {
-            for id in coordinator.shards.values().flat_map(|shard| shard.groups.keys()) {
+            for id in coordinator.shards.values().flat_map(|shard| shard.groups.keys().chain(shard.live.keys())) {
                 polls.entry(id.clone()).or_default();
             }
         }
@@ -508,7 +642,6 @@ impl ReferenceModel for GroupCoordinators {
         for (id, polls) in polls.iter_mut() {
             polls.push(coordinator.start_poll(id));
         }
-        coordinator.note_open_join(served);
     }
 
     fn observe(
@@ -519,6 +652,9 @@ impl ReferenceModel for GroupCoordinators {
     ) -> Result<(), String> {
         if let AnyEvent::Simulator(ClusterEvent::Started { broker }) = observed.event {
             self.brokers.remove(&BrokerId(*broker));
+        }
+        if let AnyEvent::GroupOperation(event) = observed.event {
+            return self.follow_operation(ledger, observed.broker, event, cause.map(|(served, _)| served));
         }
         let AnyEvent::Replica(event) = observed.event else { return Ok(()) };
         let coordinator = self.brokers.entry(observed.broker).or_default();
@@ -535,12 +671,7 @@ impl ReferenceModel for GroupCoordinators {
                 return Ok(());
             }
         };
-        let served = cause.as_ref().map(|(served, _)| *served);
-        let verdict = coordinator.append(tp, end, records, producer, observed.ordinal, cause);
-        // A join that has replaced a consumer group goes on waiting in the new classic group.
-        if let Some(served) = served {
-            coordinator.note_open_join(served);
-        }
+        let verdict = coordinator.append(tp, end, records, producer, &mut self.known_topics, cause);
 
         let shard = coordinator.shards.get(&tp);
         let exemption = records.iter().find_map(|record| shard?.exemption_for(record.group()));
@@ -552,34 +683,46 @@ impl ReferenceModel for GroupCoordinators {
 
     fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, mut polls: Polls) -> Result<(), String> {
         let coordinator = self.brokers.entry(served.node).or_default();
+        if served.is(&answers::APIS) {
+            return coordinator.check_answer(ledger, served);
+        }
+
         let listed = served.response::<wire::ListGroupsRequest>().map(|response| &response.groups);
         for id in listed.into_iter().flatten().map(|listing| listing.group_id.as_str()) {
             polls.entry(id.into()).or_insert_with(|| vec![coordinator.start_poll(id)]);
         }
 
         for (id, polls) in polls.iter() {
-            let verdict = coordinator.explain(ledger, served, id, polls);
-            let first_poll = &polls[0];
-            let shard = coordinator.shard_of(id).filter(|shard| Some(shard.loaded_at) == first_poll.loaded_at);
+            let Err(what) = coordinator.explain(ledger, served, id, polls) else { continue };
 
-            // A shard that does not serve accepts each Heartbeat (`GroupCoordinatorService.heartbeat`), and is not listed.
-            let may_be_unserved =
-                served.response::<HeartbeatRequest>().is_some_and(|response| response.error_code == 0)
-                    || listed.is_some_and(|listed| listed.iter().all(|listing| listing.group_id.as_str() != &**id));
-            match (verdict, shard) {
-                (Err(what), _) if !may_be_unserved => return Err(what),
-                (Err(what), Some(shard)) => shard.suspicion = Some(format!("an earlier {served} {what}")),
-                (Ok(()), Some(shard)) => {
-                    if let Some(fact) = members::revealed_fact(served, &first_poll.before) {
-                        shard.group_mut(id).classic.learn(fact, &first_poll.before.classic);
-                    }
-                }
-                (_, None) => {
-                    runtime::mark!(
-                        may_be_unserved && served.is(&[api::HEARTBEAT]),
-                        "a coordinator that has not loaded its groups accepts a heartbeat"
-                    );
-                }
+            // The groups of a shard that does not serve are not listed.
+            if listed.is_none_or(|listed| listed.iter().any(|listing| listing.group_id.as_str() == &**id)) {
+                return Err(what);
+            }
+            if let Some(shard) = coordinator.shard_of(id).filter(|shard| Some(shard.loaded_at) == polls[0].loaded_at) {
+                shard.suspicion = Some(format!("an earlier {served} {what}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl GroupCoordinators {
+    fn follow_operation(
+        &mut self,
+        ledger: &Ledger,
+        node: BrokerId,
+        event: &GroupOperationEvent,
+        served: Option<&ServedRequest>,
+    ) -> Result<(), String> {
+        let coordinator = self.brokers.entry(node).or_default();
+        match *event {
+            GroupOperationEvent::TimersRun(tp) => coordinator.announce(tp, Announcement::Timers),
+            GroupOperationEvent::TimersPostponed(tp) => coordinator.announce(tp, Announcement::Postponement),
+            GroupOperationEvent::StoppedAtRegex(tp) => coordinator.announce(tp, Announcement::StoppedAtRegex),
+            GroupOperationEvent::Ended { partition, clock, is_appended, responses, ref decisions } => {
+                let ended = EndedOperation { node, partition, clock, is_appended, responses, decisions, served };
+                return coordinator.end_operation(ledger, &mut self.known_topics, ended);
             }
         }
         Ok(())

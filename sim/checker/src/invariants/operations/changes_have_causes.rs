@@ -177,7 +177,7 @@ impl Check for ChangesHaveCauses {
 mod tests {
     use super::*;
     use crate::event::OperatorAction;
-    use crate::invariants::fixture::{Fixture, assert_violation, epoch, in_sync, named_partition, orders, tag};
+    use crate::invariants::fixture::{Fixture, assert_violation, in_sync, named_partition, orders, tag};
 
     fn cluster() -> Fixture {
         let mut fixture = Fixture::new(INVARIANT).cluster();
@@ -208,14 +208,6 @@ mod tests {
         assert_violation(
             cluster().client(sent).polled(0, 0, 1).polled(0, 1, 1).verdict,
             "is written to orders-0 twice",
-        );
-    }
-
-    #[test]
-    fn check_fails_when_coordinator_rebalances_without_change() {
-        assert_violation(
-            cluster().groups(0, 0, vec![epoch(1)]).groups(1, 0, vec![epoch(2)]).verdict,
-            "readers rebalances",
         );
     }
 

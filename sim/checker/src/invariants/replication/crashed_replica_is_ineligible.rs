@@ -21,7 +21,7 @@ pub const INVARIANT: Invariant = Invariant {
     description: "a broker that restarts after a crash cannot be elected until it has caught up",
     exempts: ExemptionScope::Nothing,
     holds_after_quorum_restore: false,
-    precheck_kinds: &EventKind::ALL_BUT_HANDLER,
+    precheck_kinds: &EventKind::CHANGES,
     ..Invariant::stateful::<CrashedReplicaIsIneligible>(&[
         EventKind::Log,
         EventKind::Replica,

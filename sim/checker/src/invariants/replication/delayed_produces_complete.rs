@@ -31,7 +31,7 @@ pub const INVARIANT: Invariant = Invariant {
     description: "a produce request that waits for the ISR gets a response when its batch is committed, or by its \
                   timeout",
     exempts: ExemptionScope::Nothing,
-    precheck_kinds: &EventKind::ALL_BUT_HANDLER,
+    precheck_kinds: &EventKind::CHANGES,
     ..Invariant::stateful::<DelayedProducesComplete>(&[EventKind::Replica, EventKind::Simulator])
 };
 

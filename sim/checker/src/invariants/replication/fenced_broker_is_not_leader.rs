@@ -15,7 +15,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "fenced_broker_is_not_leader",
     description: "a broker that is fenced or shutting down is neither a leader nor in an ISR",
     exempts: ExemptionScope::Nothing,
-    precheck_kinds: &EventKind::ALL_BUT_HANDLER,
+    precheck_kinds: &EventKind::CHANGES,
     ..Invariant::stateful::<FencedBrokerIsNotLeader>(&[EventKind::Replica, EventKind::Controller])
 };
 

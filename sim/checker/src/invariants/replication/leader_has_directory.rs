@@ -14,7 +14,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "leader_has_directory",
     description: "a replica in a failed log directory is never the leader",
     exempts: ExemptionScope::Nothing,
-    precheck_kinds: &EventKind::ALL_BUT_HANDLER,
+    precheck_kinds: &EventKind::CHANGES,
     ..Invariant::stateful::<LeaderHasDirectory>(&[EventKind::Replica, EventKind::Controller])
 };
 

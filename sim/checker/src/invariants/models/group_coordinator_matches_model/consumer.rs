@@ -1,17 +1,27 @@
-//! Pure. A consumer group (KIP-848). All its state is in the log, so each request has one right answer.
+//! Pure. A consumer group (KIP-848). All its state but its timers is in the log, so each request has one right answer.
+
+mod classic_members;
+mod epochs;
+mod heartbeat;
+mod members;
+mod migration;
+
+pub(super) use epochs::KnownTopics;
 
 use super::{
     group::{Identity, member_name},
     require_equal,
 };
+use client::PartitionName;
 use collections::{SortedMap, SortedSet};
 use groups::{
-    ids::{MemberEpoch, MemberId},
+    ids::{MemberEpoch, MemberId, TopicName},
     record::{
         AssignmentEpochs, CurrentAssignmentValue, MemberState, MemberValue, Record, RegularExpressionValue,
         TopicPartitions,
     },
 };
+use metadata::image::Image;
 use protocol::{
     error_code::ErrorCode,
     ids::{PartitionIndex, TopicId},
@@ -32,12 +42,19 @@ pub(super) fn sent_partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a Vec<i3
     topics.flat_map(|(id, indexes)| indexes.iter().map(move |index| (TopicId(id), PartitionIndex(*index)))).collect()
 }
 
+/// Names the partitions for a classic member, without those of deleted topics.
+fn named_partitions(image: &Image, partitions: &PartitionSet) -> SortedSet<PartitionName> {
+    let named = |(topic, index): &(TopicId, _)| Some(PartitionName::new(&image.topic(*topic)?.name, *index));
+    partitions.iter().filter_map(named).collect()
+}
+
 #[derive(Clone, Default)]
 pub(super) struct ConsumerGroup {
     pub epoch: Option<i32>,
+    pub metadata_hash: i64,
     pub target_epoch: i32,
-    /// Whether the assignor has computed the target assignment, which starts the assignment interval.
-    pub has_assignor_run: bool,
+    /// The wall-clock time at which the assignor has computed the target assignment, in milliseconds, or 0.
+    pub assigned_at: i64,
     pub members: SortedMap<MemberId, MemberValue>,
     pub targets: SortedMap<MemberId, TopicPartitions>,
     pub assignments: SortedMap<MemberId, CurrentAssignmentValue>,
@@ -46,6 +63,10 @@ pub(super) struct ConsumerGroup {
 
 /// What the records say.
 impl ConsumerGroup {
+    pub fn group_epoch(&self) -> i32 {
+        self.epoch.unwrap_or(0)
+    }
+
     pub fn member_epoch(&self, member: &str) -> i32 {
         self.assignments.get(member).map_or(0, |current| current.member_epoch.0)
     }
@@ -71,6 +92,11 @@ impl ConsumerGroup {
         self.members.get(member).is_some_and(|value| value.classic.is_some())
     }
 
+    /// Returns whether a static member has left temporarily.
+    pub fn has_left(&self, member: &str) -> bool {
+        self.member_epoch(member) == MemberEpoch::LEAVE_STATIC.0
+    }
+
     pub fn is_in(&self, member: &str, state: MemberState) -> bool {
         self.assignments.get(member).is_some_and(|current| current.state == state)
     }
@@ -90,10 +116,15 @@ impl ConsumerGroup {
         Some(owner)
     }
 
-    pub fn is_subscribed(&self, topic: &str) -> bool {
+    /// Returns the topics that each member names or has matched, with repetitions.
+    fn subscribed_names(&self) -> impl Iterator<Item = &TopicName> {
         let by_name = self.members.values().flat_map(|member| &member.topics);
         let regexes = self.members.values().filter_map(|member| self.regexes.get(member.regex.as_ref()?));
-        by_name.chain(regexes.flat_map(|regex| &regex.topics)).any(|name| **name == *topic)
+        by_name.chain(regexes.flat_map(|regex| &regex.topics))
+    }
+
+    pub fn is_subscribed(&self, topic: &str) -> bool {
+        self.subscribed_names().any(|name| **name == *topic)
     }
 
     /// Returns whether a member is behind the target epoch, or waits for partitions that no other member has any more.
@@ -129,6 +160,14 @@ impl ConsumerGroup {
         sender.validate(self.members.contains_key(sender.member), self.instance_owner(sender.instance))
     }
 
+    /// Returns whether the size limit admits the sender. A static member that returns needs no further place
+    /// (`throwIfConsumerGroupIsFull`, KAFKA-20601).
+    fn has_room_for(&self, sender: Identity<'_>, size_max: usize) -> bool {
+        self.members.len() < size_max
+            || self.members.contains_key(sender.member)
+            || self.instance_owner(sender.instance).is_some()
+    }
+
     /// Checks the sender of a commit or a fetch, whose instance id does not count (`ConsumerGroup.validateMemberEpoch`).
     pub fn validate_epoch(&self, sender: Identity<'_>) -> ErrorCode {
         match self.members.get(sender.member) {
@@ -152,11 +191,9 @@ impl ConsumerGroup {
     /// `throwIfConsumerGroupMemberEpochIsInvalid`). Unlike in Kafka, a static member may rejoin with its own member id.
     pub fn validate_heartbeat(&self, sender: Identity<'_>, owned: Option<&PartitionSet>) -> ErrorCode {
         if sender.epoch == 0 {
-            let is_taken = self.instance_owner(sender.instance).is_some_and(|owner| {
-                owner != sender.member
-                    && !self.is_classic(owner)
-                    && self.member_epoch(owner) != MemberEpoch::LEAVE_STATIC.0
-            });
+            let is_taken = self
+                .instance_owner(sender.instance)
+                .is_some_and(|owner| owner != sender.member && !self.is_classic(owner) && !self.has_left(owner));
             return if is_taken { ErrorCode::UnreleasedInstanceId } else { ErrorCode::None };
         }
 
@@ -222,7 +259,7 @@ fn kept_since(old: &CurrentAssignmentValue, new: &CurrentAssignmentValue) -> Ass
 
 impl fmt::Display for ConsumerGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a consumer group in epoch {}", self.epoch.unwrap_or(0))?;
+        write!(f, "a consumer group in epoch {}", self.group_epoch())?;
         for (member, value) in &self.members {
             let protocol = if value.classic.is_some() { "classic " } else { "" };
             let name = member_name(member, value.instance.as_deref());

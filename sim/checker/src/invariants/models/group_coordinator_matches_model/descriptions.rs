@@ -1,11 +1,13 @@
 //! Pure. What DescribeGroups, ConsumerGroupDescribe and ListGroups must say about a group.
 
 use super::{
-    Decision, OMITTED,
+    Decision, OMITTED, Poll,
+    classic::Phase,
     consumer::{PartitionSet, sent_partitions},
-    group::{Group, Protocol},
+    group::Protocol,
     require_equal, streams,
 };
+use bytes::Bytes;
 use collections::SortedSet;
 use protocol::{
     acl::{CLUSTER_NAME, ResourceType},
@@ -13,22 +15,24 @@ use protocol::{
     messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, ListGroupsRequest, StrBytes},
 };
 
-/// Returns the names of the states that the group can be in, if it exists.
-fn states(group: &Group) -> Vec<String> {
+/// The first version of DescribeGroups with instance ids (KIP-345).
+const INSTANCES_SINCE: i16 = 4;
+
+/// Returns the name of the group's state, if it exists.
+fn state(poll: &Poll) -> String {
+    let group = &poll.before;
     match group.protocol() {
-        Protocol::Classic => group.classic.phases().iter().map(|phase| format!("{phase:?}")).collect(),
-        Protocol::Consumer => vec![group.consumer.state().to_owned()],
-        Protocol::Share if group.share.members.is_empty() => vec!["Empty".to_owned()],
-        Protocol::Share => vec!["Stable".to_owned()],
-        Protocol::Streams => vec![streams::state(&group.streams).to_owned()],
+        Protocol::Classic => format!("{:?}", poll.classic.phase),
+        Protocol::Consumer => group.consumer.state().to_owned(),
+        Protocol::Share if group.share.members.is_empty() => "Empty".to_owned(),
+        Protocol::Share => "Stable".to_owned(),
+        Protocol::Streams => streams::state(&group.streams).to_owned(),
     }
 }
 
-fn check_state(returned: &str, allowed: &[String]) -> Result<(), String> {
-    if allowed.iter().any(|state| state == returned) {
-        return Ok(());
-    }
-    Err(format!("returned the state {returned} instead of one of {allowed:?}"))
+fn check_state(returned: &str, poll: &Poll) -> Result<(), String> {
+    let expected = state(poll);
+    if returned == expected { Ok(()) } else { Err(format!("returned the state {returned} instead of {expected}")) }
 }
 
 /// Checks one group of a DescribeGroups (`GroupMetadataManager.describeGroups`).
@@ -42,26 +46,29 @@ pub(super) fn check_classic(decision: Decision<'_>) -> Result<(), String> {
     let is_dead = decision.served.version() < 6 && state == "Dead";
     let code = if is_dead { ErrorCode::GroupIdNotFound.code() } else { described.error_code };
     let if_present = if group.protocol() == Protocol::Classic { ErrorCode::None } else { ErrorCode::GroupIdNotFound };
-    if !decision.check_code(code, &group.or_if_absent(vec![if_present], ErrorCode::GroupIdNotFound))? {
+    if !decision.check_code(code, &decision.poll.or_if_absent(vec![if_present], ErrorCode::GroupIdNotFound))? {
         return Ok(());
     }
-    check_state(state, &states(group))?;
+    check_state(state, decision.poll)?;
 
-    let Some(record) = group.classic.record.as_ref().filter(|_| matches!(state, "Stable" | "Empty")) else {
-        return Ok(());
-    };
-    let protocol = (record.protocol_type.as_str(), record.protocol.as_deref().unwrap_or_default());
-    require_equal(
-        "returned the protocol",
-        (described.protocol_type.as_str(), described.protocol_data.as_str()),
-        protocol,
-    )?;
+    // Only a stable group shows its protocol and the metadata of its members.
+    let classic = &decision.poll.classic;
+    let is_stable = classic.phase == Phase::Stable;
+    let protocol = classic.protocol.as_deref().filter(|_| is_stable).unwrap_or_default();
+    let returned = (described.protocol_type.as_str(), described.protocol_data.as_str());
+    require_equal("returned the protocol", returned, (&classic.protocol_type, protocol))?;
 
-    let logged = record.members.iter().map(|member| (&*member.member, &member.subscription, &member.assignment));
-    let members = described.members.iter();
-    let returned =
-        members.map(|member| (member.member_id.as_str(), &member.member_metadata, &member.member_assignment));
-    require_equal::<SortedSet<_>>("returned the members", returned.collect(), logged.collect())
+    let has_instances = decision.served.version() >= INSTANCES_SINCE;
+    let mut expected = SortedSet::new();
+    for (id, member) in &classic.members {
+        let metadata = if is_stable { classic.metadata_of(member) } else { Bytes::new() };
+        expected.insert((&**id, member.instance.as_deref().filter(|_| has_instances), metadata, &member.assignment));
+    }
+    let returned = described.members.iter().map(|member| {
+        let instance = member.group_instance_id.as_deref();
+        (member.member_id.as_str(), instance, member.member_metadata.clone(), &member.member_assignment)
+    });
+    require_equal("returned the members", returned.collect(), expected)
 }
 
 /// Checks one group of a ConsumerGroupDescribe (`ConsumerGroup.asDescribedGroup`).
@@ -75,8 +82,8 @@ pub(super) fn check_consumer(decision: Decision<'_>) -> Result<(), String> {
     if !decision.check_code(described.error_code, &[allowed])? {
         return Ok(());
     }
-    check_state(described.group_state.as_str(), &states(group))?;
-    let epochs = (consumer.epoch.unwrap_or(0), consumer.target_epoch);
+    check_state(described.group_state.as_str(), decision.poll)?;
+    let epochs = (consumer.group_epoch(), consumer.target_epoch);
     require_equal("returned the epochs", (described.group_epoch, described.assignment_epoch), epochs)?;
 
     let logged =
@@ -109,26 +116,31 @@ pub(super) fn check_listing(decision: Decision<'_>) -> Result<(), String> {
     let Some((request, response)) = decision.messages::<ListGroupsRequest>() else { return Ok(()) };
     let group = decision.group();
     let group_type = format!("{:?}", group.protocol()).to_lowercase();
-    let (passing, failing): (Vec<_>, Vec<_>) = states(group)
-        .into_iter()
-        .partition(|state| passes(&request.states_filter, state) && passes(&request.types_filter, &group_type));
+    let poll = decision.poll;
+    let is_wanted = passes(&request.states_filter, &state(poll)) && passes(&request.types_filter, &group_type);
 
     let is_visible = decision.may_describe(ResourceType::Cluster, CLUSTER_NAME)
         || decision.may_describe(ResourceType::Group, decision.group_id);
-    runtime::mark!(!is_visible && group.must_exist(), "ListGroups omits a hidden group");
+    runtime::mark!(!is_visible && poll.must_exist(), "ListGroups omits a hidden group");
 
     let Some(listing) = response.groups.iter().find(|listing| listing.group_id.as_str() == decision.group_id) else {
-        let is_due = response.error_code == 0 && group.must_exist() && failing.is_empty() && is_visible;
+        let is_due = response.error_code == 0 && poll.must_exist() && is_wanted && is_visible;
         return if is_due { Err(OMITTED.to_owned()) } else { Ok(()) };
     };
     if !is_visible {
         return Err("listed a group that its sender may not describe".to_owned());
     }
-    if !group.must_exist() && !group.may_be_in_memory {
+    if !poll.must_exist() && !group.may_be_in_memory {
         return Err("listed a group that it does not have".to_owned());
     }
+    if !is_wanted {
+        return Err("listed a group that the filters exclude".to_owned());
+    }
+    if poll.before.protocol() == Protocol::Classic {
+        require_equal("returned the protocol type", listing.protocol_type.as_str(), &poll.classic.protocol_type)?;
+    }
     if decision.served.version() >= 4 {
-        check_state(listing.group_state.as_str(), &passing)?;
+        check_state(listing.group_state.as_str(), poll)?;
     }
     if decision.served.version() >= 5 {
         require_equal("returned the type", listing.group_type.as_str(), &group_type)?;

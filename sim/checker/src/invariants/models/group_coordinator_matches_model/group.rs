@@ -1,11 +1,11 @@
 //! Pure. One group, as the records in its coordinator's log describe it.
 
-use super::{classic::ClassicGroup, consumer::ConsumerGroup};
+use super::consumer::ConsumerGroup;
 use crate::ledger::LoggedStreamsGroup;
 use collections::{SortedMap, SortedSet};
 use groups::{
     ids::{MemberId, TopicName},
-    record::{CommittedOffset, Record, ShareAssignmentValue, ShareRecord},
+    record::{ClassicGroupValue, CommittedOffset, Record, ShareAssignmentValue, ShareRecord},
 };
 use metadata::image::Image;
 use protocol::{
@@ -14,7 +14,7 @@ use protocol::{
     messages::StrBytes,
     transaction::TransactionResult,
 };
-use std::fmt;
+use std::sync::Arc;
 
 /// Who a request claims to come from.
 #[derive(Clone, Copy)]
@@ -87,11 +87,11 @@ pub(super) struct Group {
     /// The records of each partition in log order. Only the first can be in effect, because a record that takes effect
     /// replaces those before it (`OffsetMetadataManager.replayEndTransactionMarker`).
     pub offsets: SortedMap<(TopicName, PartitionIndex), Vec<OffsetRecord>>,
-    /// Whether the group has had an offset or a JoinGroup. It may then exist without a record, until it expires.
+    /// Whether the group has had an offset. It may then exist without a record, until it expires.
     pub may_be_in_memory: bool,
     /// The end of the last batch with which this coordinator has changed the group.
     pub changed_until: Option<(TopicPartition, Offset)>,
-    pub classic: ClassicGroup,
+    pub classic_record: Option<Arc<ClassicGroupValue>>,
     pub consumer: ConsumerGroup,
     pub share: ShareGroup,
     pub streams: LoggedStreamsGroup,
@@ -118,24 +118,11 @@ impl Group {
         }
     }
 
-    pub fn must_exist(&self) -> bool {
-        self.protocol() != Protocol::Classic || !self.offsets.is_empty() || self.classic.has_generation()
+    pub fn has_records(&self) -> bool {
+        self.protocol() != Protocol::Classic || !self.offsets.is_empty() || self.classic_record.is_some()
     }
 
-    /// Returns the allowed codes, given those of a group that exists and that of one that does not.
-    pub fn or_if_absent(&self, mut if_present: Vec<ErrorCode>, if_absent: ErrorCode) -> Vec<ErrorCode> {
-        if self.must_exist() {
-            return if_present;
-        }
-        if !self.may_be_in_memory {
-            if_present.clear();
-        }
-        if_present.push(if_absent);
-        if_present
-    }
-
-    /// Applies a record. `ordinal` identifies the event that has brought it.
-    pub fn apply(&mut self, record: &Record, pending_in: Option<ProducerId>, ordinal: u64) {
+    pub fn apply(&mut self, record: &Record, pending_in: Option<ProducerId>) {
         let consumer = &mut self.consumer;
         match record {
             Record::Offset { topic, partition, value: Some(value), .. } => {
@@ -150,17 +137,18 @@ impl Group {
                 self.offsets.remove(&(topic.clone(), *partition));
             }
             Record::ClassicGroup { value, .. } => {
-                self.classic = ClassicGroup::recorded(value.as_ref(), ordinal);
+                self.classic_record = value.clone().map(Arc::new);
                 self.may_be_in_memory = false;
             }
             Record::ConsumerGroup { value, .. } => {
                 consumer.epoch = value.as_ref().map(|value| value.epoch.0);
-                self.classic = ClassicGroup::recorded(None, ordinal);
+                consumer.metadata_hash = value.as_ref().map_or(0, |value| value.metadata_hash);
+                self.classic_record = None;
                 self.may_be_in_memory = false;
             }
             Record::TargetEpoch { value, .. } => {
                 consumer.target_epoch = value.map_or(0, |(epoch, _)| epoch.0);
-                consumer.has_assignor_run = value.is_some_and(|(_, assigned_at)| assigned_at.0 != 0);
+                consumer.assigned_at = value.map_or(0, |(_, assigned_at)| assigned_at.0);
             }
             Record::Member { member, value, .. } => put(&mut consumer.members, member, value.as_ref()),
             Record::TargetAssignment { member, value, .. } => put(&mut consumer.targets, member, value.as_ref()),
@@ -169,7 +157,7 @@ impl Group {
             Record::Share { record, .. } => self.share.apply(record),
             Record::Streams { record, .. } => {
                 self.streams.apply(record);
-                self.classic = ClassicGroup::recorded(None, ordinal);
+                self.classic_record = None;
                 self.may_be_in_memory = false;
             }
             Record::PartitionMetadata { .. } => {}
@@ -225,18 +213,6 @@ impl ShareGroup {
             ShareRecord::Member(member, None) => _ = self.members.remove(member),
             ShareRecord::CurrentAssignment(member, value) => put(&mut self.assignments, member, value.as_ref()),
             ShareRecord::TargetEpoch(_) | ShareRecord::TargetAssignment(..) | ShareRecord::LastStateEpoch(_) => {}
-        }
-    }
-}
-
-impl fmt::Display for Group {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.protocol() {
-            Protocol::Classic if !self.must_exist() => write!(f, "not in the log"),
-            Protocol::Classic => self.classic.fmt(f),
-            Protocol::Consumer => self.consumer.fmt(f),
-            Protocol::Share => write!(f, "a share group with {:?}", self.share.assignments),
-            Protocol::Streams => write!(f, "a streams group with {:?}", self.streams.assignments),
         }
     }
 }

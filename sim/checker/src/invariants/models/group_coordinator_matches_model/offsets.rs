@@ -11,7 +11,6 @@ use super::{
     group::{Group, Identity, Protocol},
     is_unavailable, require_equal, streams,
 };
-use client::consumer::consumer_protocol::decode_subscription;
 use collections::{SortedMap, SortedSet};
 use groups::{classic::CONSUMER, ids::TopicName, record::Record};
 use messages::{Commit, Fetch, Position, TopicKey};
@@ -62,19 +61,20 @@ fn find_partition<'a>(image: &'a Image, topic: TopicKey<'_>, index: i32) -> Resu
 }
 
 /// Returns what a group may answer to the sender of a commit (`validateOffsetCommit` of each type of group).
-fn commit_codes(group: &Group, commit: &Commit<'_>, partitions: &PartitionSet, image: &Image) -> Vec<ErrorCode> {
+fn commit_codes(poll: &Poll, commit: &Commit<'_>, partitions: &PartitionSet, image: &Image) -> Vec<ErrorCode> {
+    let group = &poll.before;
     let sender = commit.sender;
     let is_transactional = commit.producer.is_some();
     let consumer = &group.consumer;
 
     let if_present = match group.protocol() {
         Protocol::Share => vec![ErrorCode::GroupIdNotFound],
-        Protocol::Classic => group.classic.answers(sender, &|phase, identified| match (phase, identified) {
+        Protocol::Classic => vec![match (poll.classic.phase, poll.classic.identify(sender)) {
             (Phase::Empty, _) if sender.epoch < 0 => ErrorCode::None,
             _ if is_transactional && sender.is_anonymous() => ErrorCode::None,
             (Phase::CompletingRebalance, ErrorCode::None) if !is_transactional => ErrorCode::RebalanceInProgress,
-            _ => identified,
-        }),
+            (_, identified) => identified,
+        }],
         Protocol::Consumer => vec![match consumer.validate_epoch(sender) {
             _ if sender.epoch < 0 && consumer.members.is_empty() => ErrorCode::None,
             _ if is_transactional && sender.is_anonymous() && sender.epoch == -1 => ErrorCode::None,
@@ -101,7 +101,7 @@ fn commit_codes(group: &Group, commit: &Commit<'_>, partitions: &PartitionSet, i
         _ if commit.knows_consumer_groups => ErrorCode::GroupIdNotFound,
         _ => ErrorCode::IllegalGeneration,
     };
-    group.or_if_absent(if_present, if_absent)
+    poll.or_if_absent(if_present, if_absent)
 }
 
 /// Checks an OffsetCommit or a TxnOffsetCommit: the code of each partition, and that exactly the accepted offsets were
@@ -119,7 +119,7 @@ pub(super) fn check_commit(decision: Decision<'_>) -> Result<(), String> {
             partitions.insert((topic.id, PartitionIndex(*index)));
         }
     }
-    let of_group = commit_codes(decision.group(), &commit, &partitions, on_arrival);
+    let of_group = commit_codes(decision.poll, &commit, &partitions, on_arrival);
     let metadata_bytes_max =
         decision.ledger.configs().broker_value(decision.served.node, broker_keys::OFFSET_METADATA_MAX_BYTES);
 
@@ -253,18 +253,13 @@ pub(super) fn check_fetch(decision: Decision<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns whether the group subscribes to a topic, or `None` if a rebalance may have changed that.
-fn is_subscribed(group: &Group, topic: &str) -> Option<bool> {
-    if group.protocol() == Protocol::Consumer {
-        return Some(group.consumer.is_subscribed(topic));
+fn is_subscribed(poll: &Poll, topic: &str) -> bool {
+    let group = &poll.before;
+    match group.protocol() {
+        Protocol::Consumer => group.consumer.is_subscribed(topic),
+        Protocol::Streams => group.streams.subscriber(topic).is_some(),
+        Protocol::Classic | Protocol::Share => poll.classic.is_subscribed(topic),
     }
-    if group.protocol() == Protocol::Streams {
-        return Some(group.streams.subscriber(topic).is_some());
-    }
-    let mut members = group.classic.record.iter().flat_map(|record| &record.members);
-    // A subscription that cannot be parsed may have any topic.
-    let subscribes = |bytes| decode_subscription(bytes).ok().is_none_or(|decoded| decoded.topics.contains(topic));
-    group.classic.is_as_recorded().then(|| members.any(|member| subscribes(&member.subscription)))
 }
 
 /// Checks an OffsetDelete, which also deletes pending offsets (`deleteOffsets`, KIP-496).
@@ -272,15 +267,14 @@ pub(super) fn check_offset_deletion(decision: Decision<'_>) -> Result<(), String
     let Some((request, response)) = decision.messages::<OffsetDeleteRequest>() else { return Ok(()) };
     let group = decision.group();
 
-    let record = group.classic.record.as_ref();
-    let has_other_members = record.is_some_and(|record| record.protocol_type != CONSUMER && !record.members.is_empty());
+    let classic = &decision.poll.classic;
+    let has_other_members = classic.phase != Phase::Empty && classic.protocol_type != CONSUMER;
     let if_present = match group.protocol() {
         Protocol::Share => vec![ErrorCode::GroupIdNotFound],
-        Protocol::Classic if !group.classic.is_as_recorded() => vec![ErrorCode::None, ErrorCode::NonEmptyGroup],
         Protocol::Classic if has_other_members => vec![ErrorCode::NonEmptyGroup],
         Protocol::Classic | Protocol::Consumer | Protocol::Streams => vec![ErrorCode::None],
     };
-    decision.check_code(response.error_code, &group.or_if_absent(if_present, ErrorCode::GroupIdNotFound))?;
+    decision.check_code(response.error_code, &decision.poll.or_if_absent(if_present, ErrorCode::GroupIdNotFound))?;
     if response.error_code != 0 {
         return Ok(());
     }
@@ -300,13 +294,12 @@ pub(super) fn check_offset_deletion(decision: Decision<'_>) -> Result<(), String
     let mut kept: SortedSet<_> = group.offsets.keys().cloned().collect();
     for ((topic, index), code) in codes {
         let found = find_partition(&decision.poll.image, TopicKey::Name(topic), index);
-        let allowed = match (found, is_subscribed(group, topic)) {
-            (Err(error), _) => vec![error],
-            (Ok(_), Some(true)) => vec![ErrorCode::GroupSubscribedToTopic],
-            (Ok(_), Some(false)) => vec![ErrorCode::None],
-            (Ok(_), None) => vec![ErrorCode::None, ErrorCode::GroupSubscribedToTopic],
+        let expected = match found {
+            Err(error) => error,
+            Ok(_) if is_subscribed(decision.poll, topic) => ErrorCode::GroupSubscribedToTopic,
+            Ok(_) => ErrorCode::None,
         };
-        if decision.check_part(code, &allowed)? {
+        if decision.check_part(code, &[expected])? {
             kept.remove(&(TopicName::from(topic), PartitionIndex(index)));
         }
     }
@@ -322,16 +315,16 @@ pub(super) fn check_group_deletion(decision: Decision<'_>) -> Result<(), String>
 
     let code = |is_empty| if is_empty { ErrorCode::None } else { ErrorCode::NonEmptyGroup };
     let if_present = match group.protocol() {
-        Protocol::Classic => group.classic.phases().into_iter().map(|phase| code(phase == Phase::Empty)).collect(),
+        Protocol::Classic => vec![code(decision.poll.classic.phase == Phase::Empty)],
         Protocol::Consumer => vec![code(group.consumer.members.is_empty())],
         Protocol::Share => vec![code(group.share.members.is_empty())],
         Protocol::Streams => vec![code(group.streams.members.is_empty())],
     };
     let is_accepted =
-        decision.check_code(result.error_code, &group.or_if_absent(if_present, ErrorCode::GroupIdNotFound))?;
+        decision.check_code(result.error_code, &decision.poll.or_if_absent(if_present, ErrorCode::GroupIdNotFound))?;
 
     let after = &decision.poll.after;
-    let has_remains = after.must_exist() || after.consumer.target_epoch > 0 || !after.consumer.regexes.is_empty();
+    let has_remains = after.has_records() || after.consumer.target_epoch > 0 || !after.consumer.regexes.is_empty();
     if is_accepted && has_remains && !after.share.is_being_deleted {
         return Err(format!("left records of the group, among them {} offsets", after.offsets.len()));
     }

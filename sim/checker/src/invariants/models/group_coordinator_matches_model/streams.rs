@@ -185,12 +185,7 @@ pub(super) fn check_heartbeat(decision: Decision<'_>) -> Result<(), String> {
 
     let allowed = match group.protocol() {
         Protocol::Streams => vec![validate_heartbeat(&group.streams, sender, owned.as_ref())],
-        Protocol::Classic if sender.epoch == 0 => {
-            let phases = group.classic.phases().into_iter();
-            let codes =
-                phases.map(|phase| if phase == Phase::Empty { ErrorCode::None } else { ErrorCode::GroupIdNotFound });
-            group.or_if_absent(codes.collect(), ErrorCode::None)
-        }
+        Protocol::Classic if sender.epoch == 0 && decision.poll.classic.phase == Phase::Empty => vec![ErrorCode::None],
         Protocol::Classic | Protocol::Consumer | Protocol::Share => vec![ErrorCode::GroupIdNotFound],
     };
     decision.check_code(response.error_code, &allowed).map_err(|what| sender.blame(&what))?;

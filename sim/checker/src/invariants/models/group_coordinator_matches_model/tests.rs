@@ -1,27 +1,35 @@
+mod classic_groups;
+mod consumer_groups;
 mod streams;
 
 use super::INVARIANT;
-use crate::invariants::fixture::{
-    Fixture, STATE_PARTITION, assert_violation, assignment, classic_heartbeat, classic_join, classic_sync, commit,
-    consumer_join, epoch, generation, generation_with_member, list_groups, messages, orders, partition_of, producer,
+use crate::invariants::{
+    AnyEvent,
+    fixture::{
+        Fixture, STATE_PARTITION, assert_violation, assignment, commit, epoch, generation, generation_with_member,
+        list_groups, messages, orders, partition_of, producer,
+    },
 };
-use broker_events::{OffsetsAction, ReplicaEvent};
+use broker_events::{GroupOperationEvent, OffsetsAction, ReplicaEvent};
 use bytes::Bytes;
 use groups::{
+    decision::{Decision, GroupDecision, GroupMember, RebalanceReason, RemovalReason, Timeout},
     ids::{GroupEpoch, MemberEpoch},
     record::{MemberValue, Record, ShareRecord},
-    shard::{GroupCoordinatorConfig, GroupShard},
+    shard::{GroupCoordinatorConfig, GroupShard, GroupType},
 };
 use protocol::{
     acl::{CLUSTER_NAME, ResourceType},
     api::Plane,
+    coordinator::CoordinatorTime,
     error_code::ErrorCode,
-    ids::{LeaderEpoch, Offset, WallMillis},
+    ids::{LeaderEpoch, MonotonicMillis, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
     messages::*,
     topic_name::OFFSETS_TOPIC,
     transaction::TransactionResult,
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+use storage::event::{AppendOrigin, BatchKind, LogEvent};
 
 type Messages = (Bytes, Option<Bytes>);
 
@@ -41,10 +49,40 @@ fn unloaded() -> Fixture {
 fn load(fixture: Fixture) -> Fixture {
     let recorded = Arc::new(GroupShard::new(GroupCoordinatorConfig::default()).replayed_state());
     let leader_epoch = LeaderEpoch(0);
-    fixture.replica(
-        1,
-        ReplicaEvent::CoordinatorLoaded { partition: STATE_PARTITION, leader_epoch, end: Offset(0), recorded },
-    )
+    let loaded = ReplicaEvent::CoordinatorLoaded { partition: STATE_PARTITION, leader_epoch, end: Offset(0), recorded };
+    end(fixture.replica(1, loaded), vec![], 0)
+}
+
+/// Ends an operation with these decisions, and with so many responses to JoinGroup and SyncGroup.
+fn end(fixture: Fixture, decisions: Vec<Decision>, responses: usize) -> Fixture {
+    let now_ms = fixture.at.since_start().as_millis() as u64;
+    let wall = WallMillis(now_ms as i64);
+    let clock = CoordinatorTime { now: MonotonicMillis(now_ms), wall, expiry: wall };
+    let of_group = |what| GroupDecision { group: "readers".into(), group_type: GroupType::Classic, what };
+    let decisions = decisions.into_iter().map(of_group).collect();
+    let ended =
+        GroupOperationEvent::Ended { partition: STATE_PARTITION, clock, is_appended: true, responses, decisions };
+    fixture.observe(1, AnyEvent::GroupOperation(&ended))
+}
+
+/// The coordinator runs its timers.
+fn expire(fixture: Fixture, records: Vec<Record>, decisions: Vec<Decision>, responses: usize) -> Fixture {
+    let started = fixture.observe(1, AnyEvent::GroupOperation(&GroupOperationEvent::TimersRun(STATE_PARTITION)));
+    end(write(started, records), decisions, responses)
+}
+
+fn named(id: &str) -> GroupMember {
+    GroupMember { id: id.into(), ..GroupMember::default() }
+}
+
+/// Returns the decisions to remove a member, and to start the rebalance to `epoch`.
+fn removal(id: &str, reason: fn(Timeout) -> RemovalReason, epoch: i32) -> Vec<Decision> {
+    let reason = reason(Timeout { key: "", value: Duration::ZERO });
+    let removed = Decision::MemberRemoved { member: named(id), reason: reason.clone() };
+    vec![
+        removed,
+        Decision::RebalanceStarted { epoch, reason: RebalanceReason::MemberRemoved { member: named(id), reason } },
+    ]
 }
 
 fn write(fixture: Fixture, records: Vec<Record>) -> Fixture {
@@ -62,13 +100,34 @@ fn act(fixture: Fixture, action: OffsetsAction) -> Fixture {
     fixture.replica(1, ReplicaEvent::GroupOffsets { partition: STATE_PARTITION, leader_epoch: LeaderEpoch(0), action })
 }
 
+/// Returns a coordinator that has loaded these records.
 fn group(records: Vec<Record>) -> Fixture {
-    write(load(unloaded()), records)
+    let appended = LogEvent::Appended {
+        partition: STATE_PARTITION,
+        base_offset: Offset(0),
+        last_offset: Offset(0),
+        leader_epoch: LeaderEpoch(0),
+        crc: 0,
+        producer_id: ProducerId::NONE,
+        producer_epoch: ProducerEpoch::NONE,
+        base_sequence: Sequence::NONE,
+        kind: BatchKind::Plain,
+        origin: AppendOrigin::Leader,
+    };
+    load(write(unloaded().log(1, appended), records))
 }
 
 /// Serves a request that writes these records.
 fn serve(fixture: Fixture, messages: Messages, records: Vec<Record>) -> Fixture {
     write(fixture.receive(1, 0, Plane::Client, &messages), records).complete(1, &messages)
+}
+
+/// Serves a request about membership, whose operation writes these records and makes these decisions.
+fn operate(fixture: Fixture, messages: Messages, records: Vec<Record>, decisions: Vec<Decision>) -> Fixture {
+    let fixture = write(fixture.receive(1, 0, Plane::Client, &messages), records);
+    let served = fixture.ledger.requests.running();
+    let may_wait = served.is_some_and(|served| served.is(&[protocol::api::JOIN_GROUP, protocol::api::SYNC_GROUP]));
+    end(fixture, decisions, usize::from(may_wait)).complete(1, &messages)
 }
 
 fn offset(offset: i64) -> Record {
@@ -88,6 +147,7 @@ fn classic(member: &str, assigned: &'static str) -> Record {
     let mut record = generation_with_member(1, member, None);
     if let Record::ClassicGroup { value: Some(value), .. } = &mut record {
         value.leader = Some("a".into());
+        value.protocol = Some("range".into());
         value.members[0].assignment = assigned.into();
     }
     record
@@ -117,17 +177,22 @@ fn subscriber() -> MemberValue {
     }
 }
 
-/// Returns a consumer group in epoch 5, whose member `a` has got `orders-0` in epoch 4 and is still there.
-fn lagging_consumer() -> Fixture {
+/// Returns a consumer group in epoch 5, whose member `a` has `orders-0` as its target, and has this assignment.
+fn consumer_with(current: Record) -> Fixture {
     let member = Record::Member { group: "readers".into(), member: "a".into(), value: Some(subscriber()) };
     let target = Record::TargetEpoch { group: "readers".into(), value: Some((GroupEpoch(5), WallMillis(1))) };
     let partitions = [(orders().topic_id, [orders().partition].into())].into();
     let targeted = Record::TargetAssignment { group: "readers".into(), member: "a".into(), value: Some(partitions) };
-    group(vec![epoch(5), member, targeted, target, assignment("a", 4, &[0], &[])])
+    group(vec![epoch(5), member, targeted, target, current])
+}
+
+/// Returns that group if `a` has got `orders-0` in epoch 4, and is still there.
+fn lagging_consumer() -> Fixture {
+    consumer_with(assignment("a", 4, &[0], &[]))
 }
 
 fn consumer() -> Fixture {
-    write(lagging_consumer(), vec![advanced(4, 4)])
+    consumer_with(advanced(4, 4))
 }
 
 /// Commits offset 7 of `orders-0`.
@@ -173,17 +238,6 @@ fn fetches(require_stable: bool, offset: i64) -> Messages {
     messages(7, &request.with_require_stable(require_stable), Some(response))
 }
 
-fn heartbeat(epoch: i32) -> ConsumerGroupHeartbeatRequest {
-    ConsumerGroupHeartbeatRequest::default()
-        .with_group_id(readers())
-        .with_member_id("a".into())
-        .with_member_epoch(epoch)
-}
-
-fn answered(request: ConsumerGroupHeartbeatRequest, epoch: i32) -> Messages {
-    messages(1, &request, Some(ConsumerGroupHeartbeatResponse::default().with_member_epoch(epoch)))
-}
-
 #[test]
 fn commit_needs_epoch_since_which_member_has_owned_partition() {
     let accepted = |member, epoch| serve(consumer(), commits(member, epoch, OK), vec![offset(7)]).verdict;
@@ -215,7 +269,7 @@ fn commit_writes_exactly_what_was_accepted() {
     assert_violation(wrote(5, OK, vec![offset(8)]), "wrote the offsets");
     assert_violation(wrote(5, OK, vec![]), "wrote the offsets []");
     assert_violation(pending(consumer(), 2).verdict, "wrote in the transaction of");
-    assert_violation(group(vec![offset(7)]).verdict, "no request has asked for");
+    assert_violation(write(group(vec![]), vec![offset(7)]).verdict, "no request has asked for");
 }
 
 #[test]
@@ -228,16 +282,16 @@ fn response_waits_until_records_of_group_are_committed() {
 
 #[test]
 fn fetch_returns_last_offset_in_log_order_that_has_taken_effect() {
-    let end = |fixture, result| {
+    let ended = |fixture, result| {
         act(fixture, OffsetsAction::TransactionEnded { offset: Offset(1), producer: producer(1, 0), result })
     };
     let open = || pending(committed(group(vec![])), 1);
     assert_eq!(open().serve(1, fetches(false, 7)).verdict, Ok(()));
     assert_violation(open().serve(1, fetches(true, 7)).verdict, "instead of (UnstableOffsetCommit");
-    assert_eq!(end(open(), TransactionResult::Commit).serve(1, fetches(true, 0)).verdict, Ok(()));
-    assert_eq!(end(open(), TransactionResult::Abort).serve(1, fetches(true, 7)).verdict, Ok(()));
+    assert_eq!(ended(open(), TransactionResult::Commit).serve(1, fetches(true, 0)).verdict, Ok(()));
+    assert_eq!(ended(open(), TransactionResult::Abort).serve(1, fetches(true, 7)).verdict, Ok(()));
 
-    let replaced = end(committed(open()), TransactionResult::Commit);
+    let replaced = ended(committed(open()), TransactionResult::Commit);
     assert_violation(replaced.serve(1, fetches(true, 0)).verdict, "instead of (None, Position { offset: 7");
     assert_violation(group(vec![]).serve(1, fetches(false, 7)).verdict, "answered for");
 }
@@ -351,100 +405,9 @@ fn group_deletion_needs_empty_group_and_leaves_nothing() {
 }
 
 #[test]
-fn timeout_of_classic_member_cannot_be_undone() {
-    let expired = || group(vec![classic("a", "")]).serve(1, classic_heartbeat(ErrorCode::UnknownMemberId));
-    assert_eq!(expired().verdict, Ok(()));
-    assert_violation(expired().serve(1, classic_join()).verdict, "a generation that does not have the member");
-
-    let accepted = || expired().serve(1, classic_heartbeat(OK));
-    assert_violation(write(accepted(), vec![]).verdict, "an earlier Heartbeat");
-    assert_eq!(write(load(accepted()), vec![]).verdict, Ok(()));
-}
-
-#[test]
-fn join_needs_member_id_exactly_if_new_dynamic_member_can_ask_for_one() {
-    let verdict = |version, instance: Option<&'static str>, error: ErrorCode| {
-        let request = JoinGroupRequest::default().with_group_id(readers());
-        let request = request.with_group_instance_id(instance.map(Into::into));
-        let response = JoinGroupResponse::default().with_member_id("a".into()).with_generation_id(1);
-        group(vec![]).serve(1, messages(version, &request, Some(response.with_error_code(error.code())))).verdict
-    };
-    assert_eq!(verdict(5, None, ErrorCode::MemberIdRequired), Ok(()));
-    assert_violation(verdict(5, None, OK), "instead of MEMBER_ID_REQUIRED");
-    for (version, instance) in [(3, None), (5, Some("first"))] {
-        assert_eq!(verdict(version, instance, OK), Ok(()));
-        assert_violation(verdict(version, instance, ErrorCode::MemberIdRequired), "needlessly returned");
-    }
-}
-
-#[test]
-fn join_with_unknown_member_id_is_rejected_only_if_consumer_group_is_empty() {
-    let verdict = |fixture: Fixture| {
-        let request = JoinGroupRequest::default().with_group_id(readers()).with_member_id("removed".into());
-        let response = JoinGroupResponse::default().with_error_code(ErrorCode::UnknownMemberId.code());
-        fixture.serve(1, messages(5, &request, Some(response))).verdict
-    };
-    assert_eq!(verdict(group(vec![epoch(5)])), Ok(()));
-    assert_violation(verdict(consumer()), "returned UNKNOWN_MEMBER_ID instead of NONE");
-}
-
-#[test]
-fn sync_records_what_leader_has_assigned_to_members_of_its_generation() {
-    let synced = |records| {
-        let request = JoinGroupRequest::default().with_group_id(readers()).with_member_id("a".into());
-        let members = vec![join_group_response::JoinGroupResponseMember::default().with_member_id("a".into())];
-        let response = JoinGroupResponse::default().with_member_id("a".into()).with_generation_id(1);
-        let joined = group(vec![]).serve(1, messages(5, &request, Some(response.with_members(members))));
-        serve(joined, classic_sync("a"), records).verdict
-    };
-    assert_eq!(synced(vec![classic("a", "")]), Ok(()));
-    assert_violation(synced(vec![generation(1)]), "recorded the leader and generation");
-    assert_violation(synced(vec![classic("b", "")]), "recorded the members");
-    assert_violation(synced(vec![classic("a", "other")]), "recorded the assignment");
-    assert_violation(synced(vec![]), "an assignment that is not in the log");
-}
-
-#[test]
 fn assignment_record_must_agree_with_earlier_ones() {
     assert_violation(write(lagging_consumer(), vec![advanced(3, 4)]).verdict, "previous epoch 3 instead of 4");
     assert_violation(write(lagging_consumer(), vec![advanced(4, 3)]).verdict, "gets the assignment epochs");
-    assert_violation(consumer().serve(1, consumer_join(5)).verdict, "kept the epochs of abandoned partitions");
-}
-
-#[test]
-fn consumer_heartbeat_is_fenced_stored_and_answered_from_log() {
-    let verdict = |request, epoch| consumer().serve(1, answered(request, epoch)).verdict;
-    let owning_nothing = |epoch| heartbeat(epoch).with_topic_partitions(Some(vec![]));
-    assert_eq!(verdict(owning_nothing(4), 5), Ok(()));
-    assert_violation(verdict(owning_nothing(3), 5), "instead of FENCED_MEMBER_EPOCH");
-    assert_violation(verdict(heartbeat(4), 5), "instead of FENCED_MEMBER_EPOCH");
-    assert_violation(verdict(heartbeat(5), 6), "returned the epoch 6");
-    assert_violation(verdict(heartbeat(-1), -1), "left the members");
-    assert_violation(verdict(heartbeat(5).with_subscribed_topic_names(Some(vec![])), 5), "stored the topics");
-    assert_violation(verdict(heartbeat(5).with_rack_id(Some("east".into())), 5), "stored None");
-    assert_violation(verdict(heartbeat(5).with_rebalance_timeout_ms(1), 5), "stored the rebalance timeout");
-
-    let full = owning_nothing(5).with_rebalance_timeout_ms(5_000).with_subscribed_topic_regex(Some("".into()));
-    assert_violation(verdict(full, 5), "returned the assignment None");
-    assert_violation(lagging_consumer().serve(1, answered(heartbeat(4), 4)).verdict, "could have advanced");
-}
-
-#[test]
-fn full_group_must_refuse_new_member() {
-    let verdict = |size_max: &str| {
-        let mut fixture = consumer();
-        let properties = metadata::config::Properties::new().with("group.consumer.max.size", size_max).unwrap();
-        fixture.ledger.setup.node_properties.insert(protocol::ids::BrokerId(1), properties);
-
-        // The join takes effect, although its commit times out.
-        let error = ErrorCode::CoordinatorNotAvailable.code();
-        let response = ConsumerGroupHeartbeatResponse::default().with_error_code(error);
-        let join = messages(1, &heartbeat(0).with_member_id("b".into()), Some(response));
-        let member = Record::Member { group: "readers".into(), member: "b".into(), value: Some(subscriber()) };
-        serve(fixture, join, vec![member]).verdict
-    };
-    assert_eq!(verdict("2"), Ok(()));
-    assert_violation(verdict("1"), "admitted member number 2");
 }
 
 #[test]
@@ -472,20 +435,12 @@ fn share_heartbeat_stores_member_and_its_previous_epoch() {
 }
 
 #[test]
-fn static_member_keeps_partitions_when_it_leaves_temporarily() {
-    let mut left = assignment("a", -2, &[], &[]);
-    if let Record::CurrentAssignment { value: Some(value), .. } = &mut left {
-        value.previous_member_epoch = MemberEpoch(4);
-    }
-    assert_violation(serve(consumer(), answered(heartbeat(-2), -2), vec![left]).verdict, "reserved the partitions");
-}
-
-#[test]
 fn descriptions_agree_with_log() {
     let of_classic = |state: &'static str, protocol_type: &'static str| {
         let request = DescribeGroupsRequest::default().with_groups(vec![readers()]);
         let described = describe_groups_response::DescribedGroup::default().with_group_id(readers());
         let described = described.with_group_state(state.into()).with_protocol_type(protocol_type.into());
+        let described = described.with_protocol_data("range".into());
         let response = DescribeGroupsResponse::default().with_groups(vec![described]);
         group(vec![classic("a", "")]).serve(1, messages(5, &request, Some(response))).verdict
     };
@@ -504,25 +459,29 @@ fn descriptions_agree_with_log() {
 fn listing_has_exactly_the_groups_that_exist() {
     let lists = |records| {
         let listed = list_groups_response::ListedGroup::default().with_group_id(readers());
-        let listed = listed.with_group_state("Empty".into()).with_group_type("classic".into());
+        let listed = listed
+            .with_group_state("Empty".into())
+            .with_group_type("classic".into())
+            .with_protocol_type("consumer".into());
         let response = ListGroupsResponse::default().with_groups(vec![listed]);
         group(records).serve(1, messages(5, &ListGroupsRequest::default(), Some(response))).verdict
     };
     assert_eq!(lists(vec![generation(1)]), Ok(()));
     assert_violation(lists(vec![epoch(1)]), "returned the type");
     assert_violation(lists(vec![]), "a group that it does not have");
-    assert_violation(write(consumer().serve(1, list_groups(OK)), vec![]).verdict, "omitted the group");
+    assert_violation(end(consumer().serve(1, list_groups(OK)), vec![], 0).verdict, "omitted the group");
 }
 
 #[test]
 fn list_has_group_exactly_if_sender_may_describe_it_or_cluster() {
     let listed = list_groups_response::ListedGroup::default().with_group_id(readers());
-    let listed = listed.with_group_state("Empty".into()).with_group_type("classic".into());
+    let listed =
+        listed.with_group_state("Empty".into()).with_group_type("classic".into()).with_protocol_type("consumer".into());
     let response = ListGroupsResponse::default().with_groups(vec![listed]);
     let lists = || messages(5, &ListGroupsRequest::default(), Some(response.clone()));
     let hidden = || group(vec![generation(1)]).secured();
     // An omission is a violation only once the shard has shown that it still serves.
-    let omits = |fixture: Fixture| write(fixture.serve(1, list_groups(OK)), vec![]).verdict;
+    let omits = |fixture: Fixture| end(fixture.serve(1, list_groups(OK)), vec![], 0).verdict;
 
     assert_eq!(omits(hidden()), Ok(()));
     assert_violation(hidden().serve(1, lists()).verdict, "may not describe");

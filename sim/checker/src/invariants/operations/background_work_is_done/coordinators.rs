@@ -1,7 +1,6 @@
 //! Pure. The state that coordinators must drop, so that their topics stay small: idle transactional ids, the offsets of
 //! empty groups, those groups themselves, the silent members of share and streams groups, and the records of
-//! `__share_group_state` that a snapshot has replaced. They must also end the delay of the assignment of a consumer
-//! group or a streams group.
+//! `__share_group_state` that a snapshot has replaced. They must also end the delay of the assignment of a streams group.
 
 use super::{DueWork, config_span};
 use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
@@ -47,7 +46,7 @@ struct MemberActivity {
     spoke_at: SimTime,
     session_timeout: Duration,
     rebalance_timeout: Duration,
-    /// How long a consumer group or a streams group may postpone an assignment.
+    /// How long a streams group may postpone an assignment.
     assignment_delay: Duration,
 }
 
@@ -103,10 +102,6 @@ impl CoordinatorLogs {
 
         let members = self.members.entry(group.as_str().to_owned()).or_default();
         members.spoke_at = ledger.now;
-        if served.request::<StreamsGroupHeartbeatRequest>().is_none() {
-            let interval = consumer_assignment_interval(ledger, served.node, group.as_str());
-            members.assignment_delay = members.assignment_delay.max(interval);
-        }
         members.session_timeout = members.session_timeout.max(session_timeout);
         members.rebalance_timeout = members.rebalance_timeout.max(rebalance_timeout);
     }
@@ -133,29 +128,6 @@ impl CoordinatorLogs {
                     position: sessions.heartbeats.get(member).map_or(0, |at| at.as_nanos() as i64),
                     warm_up: Duration::ZERO,
                     timeout,
-                };
-                add(ledger, tp, work, due);
-            }
-        }
-    }
-
-    /// Lists the pending assignment of each consumer group. After the interval, a heartbeat or a join computes it, or
-    /// else the last member is removed.
-    fn list_consumer_groups(&self, ledger: &Ledger, due: &mut DueWork) {
-        for (id, activity) in &self.members {
-            let Some(tp) = ledger.groups.partition_for(id) else { continue };
-            let Some((_, Some(epoch))) = ledger.groups.epochs(id).next_back() else { continue };
-            let target = ledger.groups.records_of(id).rev().find_map(|(_, record)| match record {
-                Record::TargetEpoch { value, .. } => Some(*value),
-                _ => None,
-            });
-            let Some((target_epoch, _)) = target.flatten() else { continue };
-            if epoch > target_epoch {
-                let work = CoordinatorWork {
-                    what: "assigned the partitions of a consumer group",
-                    position: target_epoch.0.into(),
-                    warm_up: Duration::ZERO,
-                    timeout: activity.assignment_delay + activity.removal_time(ledger, id),
                 };
                 add(ledger, tp, work, due);
             }
@@ -197,7 +169,6 @@ impl CoordinatorLogs {
         }
         if ledger.clocks.are_exact() && !ledger.setup.has_service() {
             list_transactional_ids(ledger, due);
-            self.list_consumer_groups(ledger, due);
             self.list_share_groups(ledger, due);
             self.list_streams_groups(ledger, due);
             // A pending offset keeps its group.
@@ -213,12 +184,6 @@ impl CoordinatorLogs {
 
 fn longest(ledger: &Ledger, key: BrokerKey<Duration>) -> Duration {
     config_span(ledger.setup.property_range(key.in_millis()).1)
-}
-
-/// Returns the assignment interval of a consumer group, as a broker is now configured.
-fn consumer_assignment_interval(ledger: &Ledger, node: BrokerId, group: &str) -> Duration {
-    let own = ledger.metadata.image_of(node).configs.of_group(group, group_keys::CONSUMER_ASSIGNMENT_INTERVAL_MS);
-    own.unwrap_or_else(|| ledger.configs().broker_value(node, broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS))
 }
 
 /// Returns the longer of a streams group's two delays, as a broker is now configured.

@@ -1,7 +1,6 @@
 //! Pure. What a group coordinator may not do by itself:
 //!
 //! - remove an offset before it has expired;
-//! - bump the epoch of a consumer group whose members and topics are the same;
 //! - release a partition that its member still reports as owned.
 
 use super::config_span;
@@ -42,10 +41,7 @@ impl CoordinatorCauses {
                 partition, leader_epoch, base_offset, records, ..
             }) if ledger.groups.is_latest(*partition, *leader_epoch) && !ledger.losses.has_loss(*partition) => {
                 let log = (observed.broker, *partition, *base_offset);
-                records
-                    .iter()
-                    .find_map(|record| self.expired(ledger, log, record))
-                    .or_else(|| rebalanced(ledger, records))
+                records.iter().find_map(|record| self.expired(ledger, log, record))
             }
             _ => None,
         }
@@ -120,20 +116,6 @@ impl CoordinatorCauses {
         }
         Some(format!("{group} releases {tp} while {id} owns it"))
     }
-}
-
-fn rebalanced(ledger: &Ledger, records: &[Record]) -> Option<String> {
-    let group = records.iter().find(|record| matches!(record, Record::ConsumerGroup { .. }))?.group();
-    if records.iter().any(|record| matches!(record, Record::Member { .. } | Record::RegularExpression { .. })) {
-        return None;
-    }
-    let mut values = ledger.groups.records_of(group).rev().filter_map(|(_, record)| match record {
-        Record::ConsumerGroup { value, .. } => Some(value.as_ref()),
-        _ => None,
-    });
-    let new = values.next()??;
-    let old = values.next()??;
-    (new.epoch != old.epoch && new.metadata_hash == old.metadata_hash).then(|| format!("{group} rebalances"))
 }
 
 /// Returns the partitions that a ConsumerGroupHeartbeat reports as owned.
