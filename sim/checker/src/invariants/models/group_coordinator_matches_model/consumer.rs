@@ -1,5 +1,6 @@
 //! Pure. A consumer group (KIP-848). All its state but its timers is in the log, so each request has one right answer.
 
+mod assignments;
 mod classic_members;
 mod epochs;
 mod heartbeat;
@@ -40,6 +41,11 @@ pub(super) fn logged_partitions(topics: &TopicPartitions) -> PartitionSet {
 /// Flattens the partitions of a message.
 pub(super) fn sent_partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a Vec<i32>)>) -> PartitionSet {
     topics.flat_map(|(id, indexes)| indexes.iter().map(move |index| (TopicId(id), PartitionIndex(*index)))).collect()
+}
+
+/// Resolves the partitions of a classic member, without those of deleted topics.
+fn existing_partitions(image: &Image, names: &SortedSet<PartitionName>) -> PartitionSet {
+    names.iter().filter_map(|name| Some((image.topic_by_name(&name.topic)?.id, name.partition))).collect()
 }
 
 /// Names the partitions for a classic member, without those of deleted topics.

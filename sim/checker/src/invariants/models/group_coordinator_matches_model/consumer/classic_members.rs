@@ -9,9 +9,8 @@ use super::{
         require_equal,
         timers::Timer,
     },
-    PartitionSet,
-    heartbeat::check_progress,
-    named_partitions,
+    assignments::MemberStep,
+    existing_partitions, named_partitions,
 };
 use crate::event::RequestId;
 use client::consumer::consumer_protocol::{Subscription, decode_subscription};
@@ -44,7 +43,11 @@ impl GroupOperation<'_> {
         self.admit_consumer(before, replaced.as_ref(), &member)?;
         check_stored_member(join, &subscription, &after.members[&member])?;
         self.check_group_epoch(before, replaced.as_ref().unwrap_or(&member), &member, false)?;
-        check_progress(after, &member, Some(&self.owned_partitions(&subscription)))?;
+        let owned = existing_partitions(self.image, &subscription.owned);
+        self.check_assignments(
+            before,
+            &MemberStep { member: &member, replaced: replaced.as_ref(), owned: Some(&owned) },
+        )?;
 
         self.renew_consumer_timers(&member);
         self.live.timers.cancel(&Timer::Rejoin(member.clone()));
@@ -90,11 +93,6 @@ impl GroupOperation<'_> {
         }
         let (_, metadata) = &join.member.protocols[0];
         decode_subscription(metadata).map_err(|_| ErrorCode::UnknownServerError)
-    }
-
-    fn owned_partitions(&self, subscription: &Subscription) -> PartitionSet {
-        let owned = subscription.owned.iter();
-        owned.filter_map(|name| Some((self.image.topic_by_name(&name.topic)?.id, name.partition))).collect()
     }
 
     /// A member that is behind must join again, unless it has already done so and revokes partitions

@@ -48,14 +48,14 @@ impl KnownTopics {
 }
 
 impl ConsumerGroup {
-    fn subscribed_topics(&self, image: &Image) -> SubscribedTopics {
+    pub(super) fn subscribed_topics(&self, image: &Image) -> SubscribedTopics {
         let names: SortedSet<&TopicName> = self.subscribed_names().collect();
         let topics = names.into_iter().filter_map(|name| image.topic_by_name(name));
         topics.map(|topic| (topic.id, topic.partition_count())).collect()
     }
 
     /// Returns the assignor that most members ask for, or else the broker's first (`computePreferredServerAssignor`).
-    fn preferred_assignor<'a>(&self, assignors: &'a [String]) -> Option<&'a String> {
+    pub(super) fn preferred_assignor<'a>(&self, assignors: &'a [String]) -> Option<&'a String> {
         let votes =
             |name: &&String| self.members.values().filter(|member| member.assignor.as_ref() == Some(*name)).count();
         assignors.iter().rev().max_by_key(votes)

@@ -10,13 +10,15 @@ use super::{
         require_equal,
         timers::{Timer, Timers},
     },
-    ConsumerGroup, PartitionSet, logged_partitions, sent_partitions,
+    ConsumerGroup, PartitionSet,
+    assignments::MemberStep,
+    sent_partitions,
 };
 use crate::event::RequestId;
 use collections::SortedSet;
 use groups::{
     ids::{MemberEpoch, MemberId},
-    record::{MemberState, MemberValue},
+    record::MemberValue,
 };
 use protocol::{error_code::ErrorCode, messages::ConsumerGroupHeartbeatRequest};
 
@@ -133,7 +135,8 @@ impl GroupOperation<'_> {
         )?;
         self.check_regexes(&member)?;
         self.check_group_epoch(before, replaced.as_ref().unwrap_or(&member), &member, is_upgrade)?;
-        check_progress(after, &member, heartbeat.owned.as_ref())?;
+        let step = MemberStep { member: &member, replaced: replaced.as_ref(), owned: heartbeat.owned.as_ref() };
+        self.check_assignments(before, &step)?;
         if sender.epoch == 0
             && after.assignments.get(&member).is_some_and(|current| !current.assignment_epochs.is_empty())
         {
@@ -165,17 +168,6 @@ impl GroupOperation<'_> {
         let interval_ms = self.settings.heartbeat_interval.of(self.image, self.group_id);
         if interval_ms < session_ms { interval_ms } else { session_ms / 3 }
     }
-}
-
-/// Checks that a member has gone as far towards its target as its request allows (`CurrentAssignmentBuilder`).
-pub(super) fn check_progress(group: &ConsumerGroup, member: &str, owned: Option<&PartitionSet>) -> Result<(), String> {
-    let can_advance = match group.assignments.get(member) {
-        Some(current) if current.state == MemberState::UnrevokedPartitions => {
-            owned.is_some_and(|owned| owned.is_disjoint(&logged_partitions(&current.pending_revocation)))
-        }
-        _ => group.can_advance(member),
-    };
-    if can_advance { Err("left an assignment that could have advanced".to_owned()) } else { Ok(()) }
 }
 
 /// Checks that a member's record has the fields of its heartbeat, and keeps those that the heartbeat omits.

@@ -88,6 +88,7 @@ impl GroupOperation<'_> {
         // A missing decision says more than the record that follows from it.
         self.compare_changes()?;
         self.check_members(before, &removed, None)?;
+        self.check_bystanders(before, None)?;
         require_equal("left the group epoch", self.after.consumer.epoch, Some(epoch))
     }
 }

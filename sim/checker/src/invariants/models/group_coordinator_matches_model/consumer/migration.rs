@@ -10,15 +10,15 @@ use super::{
         require_equal,
         timers::Timers,
     },
-    ConsumerGroup, PartitionSet, named_partitions,
+    ConsumerGroup, PartitionSet, existing_partitions, named_partitions,
 };
-use client::consumer::consumer_protocol::{Subscription, decode_assignment};
-use collections::{SortedMap, SortedSet};
+use client::consumer::consumer_protocol::{Subscription, decode_assignment, decode_subscription};
+use collections::SortedMap;
 use groups::{
     classic::CONSUMER,
     decision::{Decision, UpgradeObstacle},
-    ids::MemberId,
-    record::{ClassicMemberMetadata, MemberState, MemberValue},
+    ids::{MemberEpoch, MemberId},
+    record::{ClassicMemberMetadata, CurrentAssignmentValue, MemberState, MemberValue},
 };
 
 /// The members of the classic group after a downgrade, each with the partitions of its assignment.
@@ -27,13 +27,13 @@ type Successors = SortedMap<MemberId, (ClassicMember, PartitionSet)>;
 /// The upgrade.
 impl GroupOperation<'_> {
     /// Returns the consumer group that the classic group becomes, unless it must stay as it is (`validateOnlineUpgrade`,
-    /// `ConsumerGroup.fromClassicGroup`). The result has no assignments.
+    /// `ConsumerGroup.fromClassicGroup`).
     pub(super) fn upgraded_group(&self) -> Option<ConsumerGroup> {
         let group = self.classic();
         let is_allowed = self.settings.may_upgrade
             && group.protocol_type == CONSUMER
             && group.members.len() <= self.settings.consumer_size_max;
-        if !is_allowed || !has_disjoint_assignments(group) || self.has_unmodelled_obstacle() {
+        if !is_allowed || self.has_unmodelled_obstacle() {
             return None;
         }
 
@@ -43,8 +43,42 @@ impl GroupOperation<'_> {
         for (id, member) in &group.members {
             members.insert(id.clone(), upgraded_member(member, common?)?);
         }
-        let generation = group.generation;
-        Some(ConsumerGroup { epoch: Some(generation), target_epoch: generation, members, ..ConsumerGroup::default() })
+        let assignments = self.upgraded_assignments(common.map_or("", String::as_str))?;
+        let epoch = Some(group.generation);
+        Some(ConsumerGroup { epoch, target_epoch: group.generation, members, assignments, ..ConsumerGroup::default() })
+    }
+
+    /// Each member keeps its assignment, and what it reports as owned unless another has that. Returns `None` if the leader
+    /// has assigned a partition twice, or if something is malformed.
+    fn upgraded_assignments(&self, protocol: &str) -> Option<SortedMap<MemberId, CurrentAssignmentValue>> {
+        let group = self.classic();
+        let mut owners = SortedMap::new();
+        for (id, member) in &group.members {
+            for tp in existing_partitions(self.image, &decode_assignment(&member.assignment).ok()?) {
+                if owners.insert(tp, id).is_some() {
+                    return None;
+                }
+            }
+        }
+        for (id, member) in &group.members {
+            for tp in existing_partitions(self.image, &decode_subscription(member.metadata(protocol)?).ok()?.owned) {
+                owners.entry(tp).or_insert(id);
+            }
+        }
+
+        let stable = CurrentAssignmentValue {
+            member_epoch: MemberEpoch(group.generation),
+            previous_member_epoch: MemberEpoch(group.generation),
+            state: MemberState::Stable,
+            assigned: SortedMap::new(),
+            pending_revocation: SortedMap::new(),
+            assignment_epochs: SortedMap::new(),
+        };
+        let mut assignments: SortedMap<_, _> = group.members.keys().map(|id| (id.clone(), stable.clone())).collect();
+        for ((topic, index), id) in owners {
+            assignments.get_mut(id)?.assigned.entry(topic).or_default().insert(index);
+        }
+        Some(assignments)
     }
 
     /// Returns whether the coordinator has refused the upgrade for the user data or the size of the assignments.
@@ -56,14 +90,6 @@ impl GroupOperation<'_> {
             )
         })
     }
-}
-
-fn has_disjoint_assignments(group: &ClassicGroup) -> bool {
-    let mut assigned = SortedSet::new();
-    group.members.values().all(|member| {
-        let partitions = decode_assignment(&member.assignment);
-        partitions.is_ok_and(|partitions| partitions.into_iter().all(|partition| assigned.insert(partition)))
-    })
 }
 
 /// Returns a member's record, whose first protocol is the common one, unless its subscription is malformed.

@@ -46,7 +46,7 @@ fn heartbeat_is_fenced_stored_and_answered_from_log() {
     let full = owning_nothing(5).with_rebalance_timeout_ms(5_000).with_subscribed_topic_regex(Some("".into()));
     assert_violation(verdict(full, 5), "returned the assignment None");
     let lagging = operate(lagging_consumer(), answered(heartbeat(4), 4), vec![], vec![]);
-    assert_violation(lagging.verdict, "could have advanced");
+    assert_violation(lagging.verdict, "instead of Progress { epoch: 5");
     assert_violation(consumer().serve(1, answered(heartbeat(5), 5)).verdict, "without having asked the group");
 }
 
@@ -176,4 +176,44 @@ fn group_is_downgraded_when_only_classic_members_remain() {
         MemberValue { classic: Some(ClassicMemberMetadata { session_timeout_ms: 60_000, protocols }), ..subscriber() };
     let mixed = group(vec![epoch(5), member("a", Some(subscriber())), member("b", Some(classic))]);
     assert_violation(removes(mixed.wait(45), RemovalReason::SessionExpired), "did not downgrade");
+}
+
+#[test]
+fn partition_is_released_only_when_its_owner_no_longer_reports_it() {
+    let releases = |owned: Vec<i32>| {
+        let reported = consumer_group_heartbeat_request::TopicPartitions::default().with_topic_id(orders().topic_id.0);
+        let request = heartbeat(4).with_topic_partitions(Some(vec![reported.with_partitions(owned)]));
+        let fixture = consumer_with(assignment("a", 4, &[0, 1], &[]));
+        let unavailable = ConsumerGroupHeartbeatResponse::default().with_error_code(ErrorCode::NotCoordinator.code());
+        operate(fixture, messages(1, &request, Some(unavailable)), vec![advanced(4, 4)], vec![]).verdict
+    };
+    assert_eq!(releases(vec![0]), Ok(()));
+    assert_violation(releases(vec![0, 1]), "instead of Progress { epoch: 4, state: UnrevokedPartitions");
+}
+
+#[test]
+fn new_target_has_each_partition_and_is_balanced() {
+    let assigns = |of_a: &[i32]| {
+        let target_epoch =
+            |epoch, at| Record::TargetEpoch { group: "readers".into(), value: Some((GroupEpoch(epoch), at)) };
+        let members = [member("a", Some(subscriber())), member("b", Some(subscriber()))];
+        let mut fixture = group(
+            [epoch(5), target_epoch(4, WallMillis(0)), assignment("a", 4, &[], &[])]
+                .into_iter()
+                .chain(members)
+                .collect(),
+        );
+        fixture = fixture
+            .record(partition_of(TopicPartition { partition: PartitionIndex(1), ..orders() }, &[1]))
+            .publish_metadata(1);
+
+        let partitions = [(orders().topic_id, of_a.iter().copied().map(PartitionIndex).collect())].into();
+        let target = Record::TargetAssignment { group: "readers".into(), member: "a".into(), value: Some(partitions) };
+        // The request and its records come first.
+        let assigned_at = WallMillis(fixture.at.since_start().as_millis() as i64 + 2);
+        operate(fixture, answered(heartbeat(4), 4), vec![target, target_epoch(5, assigned_at)], vec![]).verdict
+    };
+    assert_violation(assigns(&[0]), "the target of no member");
+    assert_violation(assigns(&[0, 1, 2]), "a target of a, which cannot have it");
+    assert_violation(assigns(&[0, 1]), "gave one member 2 partitions");
 }
