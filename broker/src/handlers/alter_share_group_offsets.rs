@@ -75,6 +75,9 @@ async fn alter(
     }
     let pending = shard.execute_write(|groups, _| groups.alter_share_offsets(&group, &offsets, &shard.topics()));
     committed(services, pending).await??;
-    share_change_confirmed(services, &shard, &group).await?;
+    // The errors of the partitions must not wait for other changes of the group.
+    if !offsets.is_empty() {
+        share_change_confirmed(services, &shard, &group).await?;
+    }
     Ok(results)
 }

@@ -84,7 +84,7 @@ fn group_result(group: GroupId, described: DescribeResult) -> DescribedGroup {
             .with_assignor_name(text(described.assignor.name()))
             .with_members(described.members.iter().map(member).collect()),
         Ok(None) => {
-            let message = format!("Consumer group {} not found.", group.as_str());
+            let message = format!("Group {} not found.", group.as_str());
             group_result
                 .with_error_code(ErrorCode::GroupIdNotFound.code())
                 .with_error_message(Some(error_message::truncated(&message)))
@@ -103,7 +103,7 @@ fn member(member: &ConsumerMemberDescription) -> Member {
         .with_client_id(text(&value.client_id))
         .with_client_host(text(&value.client_host))
         .with_subscribed_topic_names(value.topics.iter().map(|topic| topic_name(topic)).collect())
-        .with_subscribed_topic_regex(value.regex.as_deref().map(text))
+        .with_subscribed_topic_regex(Some(text(value.regex.as_deref().unwrap_or_default())))
         .with_assignment(assignment(&member.assignment))
         .with_target_assignment(assignment(&member.target))
         .with_member_type(member.member_type as i8)

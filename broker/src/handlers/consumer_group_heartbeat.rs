@@ -150,10 +150,9 @@ fn respond(context: &RequestContext, result: &consumer::HeartbeatResponse) -> Re
 }
 
 fn error_response(context: &RequestContext, error: ErrorCode, message: Option<String>) -> ResponseAction {
-    let message = message.as_deref().unwrap_or(error.message());
     let response = ConsumerGroupHeartbeatResponse::default()
         .with_throttle_time_ms(context.throttle_time_ms())
         .with_error_code(error.code())
-        .with_error_message(Some(error_message::truncated(message)));
+        .with_error_message(message.as_deref().map(error_message::truncated));
     context.respond(&response)
 }

@@ -53,7 +53,10 @@ async fn delete(
     let ids = found.iter().flatten().copied().collect();
     let deleted =
         committed(services, shard.execute_write(|groups, _| groups.delete_share_offsets(&group, ids))).await??;
-    share_change_confirmed(services, &shard, &group).await?;
+    // The errors of the topics must not wait for other changes of the group.
+    if found.iter().any(Result::is_ok) {
+        share_change_confirmed(services, &shard, &group).await?;
+    }
     let results = request.topics.into_iter().zip(found).map(|(topic, found)| {
         let result = TopicResult::default().with_topic_name(topic.topic_name);
         let (error, message) = match found {

@@ -9,6 +9,7 @@ use super::{
 use collections::SortedSet;
 use groups::shard::GroupShard;
 use groups::share::{ASSIGNOR, ShareGroupError, ShareMemberDescription};
+use protocol::error_code::ErrorCode;
 use protocol::internal::RebalanceHistory;
 use protocol::messages::{
     ShareGroupDescribeRequest, ShareGroupDescribeResponse,
@@ -36,6 +37,8 @@ pub(super) fn handle(
             let operations = context.authorized_operations(is_requested, Resource::Group(group.as_str()));
             let described = described.unwrap_or_else(|error| {
                 let (code, message) = share_error(&error);
+                // As in Kafka, a broker without share groups sends only the code.
+                let message = message.filter(|_| error.code() != ErrorCode::UnsupportedVersion);
                 DescribedGroup::default().with_error_code(code).with_error_message(message)
             });
             response.groups.push(described.with_group_id(group).with_authorized_operations(operations));

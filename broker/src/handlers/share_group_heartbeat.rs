@@ -32,6 +32,8 @@ pub(super) fn handle(
         let mut response = ShareGroupHeartbeatResponse::default();
         match heartbeat(&services, &context, request).await {
             Ok(result) => response = to_response(result),
+            // A client has the text of each code.
+            Err(ShareGroupError::Code(error)) => response.error_code = error.code(),
             Err(error) => (response.error_code, response.error_message) = share_error(&error),
         }
         context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))

@@ -27,9 +27,11 @@ pub(super) fn handle(
     let context = context.clone();
     HandlerResult::Waiting(Box::pin(async move {
         let response = heartbeat(&services, &context, &request).await.unwrap_or_else(|error| {
+            // A client has the text of each code.
+            let has_details = !matches!(error, StreamsGroupError::Code(_));
             StreamsGroupHeartbeatResponse::default()
                 .with_error_code(error.code().code())
-                .with_error_message(Some(error_message::truncated(&error.to_string())))
+                .with_error_message(has_details.then(|| error_message::truncated(&error.to_string())))
         });
         context.respond(&response.with_throttle_time_ms(context.throttle_time_ms()))
     }))

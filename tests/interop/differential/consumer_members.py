@@ -49,13 +49,7 @@ class ConsumerMembers:
         else:
             member = self.new_member()
         fields = self.join_fields(member) | {"ServerAssignor": g.pick(None, "range")}
-        if group.members:
-            self.send(group, member, **fields)
-            return
-        # A new group has the same epoch in both clusters only if its first member starts without a subscription.
-        self.send(group, member, **fields | {"SubscribedTopicNames": []})
-        if member in group.members:
-            self.send(group, member, SubscribedTopicNames=member.topics)
+        self.send(group, member, **fields)
 
     @action(9)
     def heartbeat(self):

@@ -4,10 +4,13 @@ use super::state::ReplicatedGroupState;
 use super::topics::metadata_hash;
 use super::{HeartbeatContext, Topics};
 use crate::decision::Decision;
-use crate::ids::MemberId;
+use crate::ids::{GroupEpoch, MemberId};
 use crate::record::{ConsumerGroupValue, CurrentAssignmentValue, Record, TopicPartitions};
 use std::borrow::Cow;
 use std::ops::Deref;
+
+/// The epoch of a new group's first record. Kafka reserves epoch 1 for the empty assignment before it (`ModernGroup`).
+const FIRST_EPOCH: GroupEpoch = GroupEpoch(2);
 
 /// The records of one request so far. Dereferences to the state with those records applied. The state is copied on the
 /// first record, and most heartbeats add none.
@@ -81,7 +84,8 @@ impl<'a> GroupDraft<'a> {
     pub fn maybe_bump_epoch(&mut self, force: bool, topics: &dyn Topics) {
         let metadata_hash = metadata_hash(&self.known_topics(topics));
         if force || metadata_hash != self.metadata_hash() {
-            let value = ConsumerGroupValue { epoch: self.group_epoch().next(), metadata_hash, empty_since: None };
+            let epoch = self.value().map_or(FIRST_EPOCH, |group| group.epoch.next());
+            let value = ConsumerGroupValue { epoch, metadata_hash, empty_since: None };
             self.add(Record::ConsumerGroup { group: self.id().clone(), value: Some(value) });
         }
     }

@@ -50,10 +50,12 @@ pub enum HeartbeatError {
         reason: &'static str,
     },
     /// The assignor is not configured on this broker: `UNSUPPORTED_ASSIGNOR`.
-    #[error("ServerAssignor {assignor} is not supported")]
+    #[error("ServerAssignor {assignor} is not supported. Supported assignors: {}.", supported.join(", "))]
     UnsupportedAssignor {
         /// The requested assignor.
         assignor: String,
+        /// Those of `group.consumer.assignors`.
+        supported: Vec<&'static str>,
     },
     /// The regular expression does not compile: `INVALID_REGULAR_EXPRESSION`.
     #[error("SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}")]
@@ -96,7 +98,7 @@ pub enum HeartbeatError {
         size_max: usize,
     },
     /// The member is not in the group: `UNKNOWN_MEMBER_ID`.
-    #[error("Member {member} is not a member of group {group}")]
+    #[error("Member {member} is not a member of group {group}.")]
     UnknownMember {
         /// The member id in the request.
         member: MemberId,
@@ -201,7 +203,8 @@ impl HeartbeatRequest {
         }
         match &self.assignor {
             Some(name) if !Assignor::from_name(name).is_some_and(|assignor| config.assignors.contains(&assignor)) => {
-                Err(HeartbeatError::UnsupportedAssignor { assignor: name.clone() })
+                let supported = config.assignors.iter().map(|assignor| assignor.name()).collect();
+                Err(HeartbeatError::UnsupportedAssignor { assignor: name.clone(), supported })
             }
             Some(_) | None => Ok(()),
         }

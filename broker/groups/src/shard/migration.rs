@@ -80,7 +80,7 @@ impl GroupShard {
         let context = HeartbeatContext { topics, config: self.consumer_config(id), wall: clock.wall, random: uuid };
         let joined = match existing.classic_join(&request, &context) {
             Ok(joined) => joined,
-            Err(error) => return rejected(request.member, error),
+            Err(error) => return rejected(MemberId::default(), error),
         };
         if let Some(effects) = self.downgrade_by_joining(id, &request, &joined, ticket, topics, clock) {
             return effects;

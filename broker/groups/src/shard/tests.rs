@@ -232,7 +232,7 @@ fn send(shard: &mut GroupShard, request: &HeartbeatRequest, now: u64) -> (Result
 fn consumer_group_is_listed_and_deleted_after_its_member_expires() {
     let mut shard = shard();
     let (epoch, records) = send(&mut shard, &heartbeat("m", 0), 0);
-    assert_eq!(epoch, Ok(1));
+    assert_eq!(epoch, Ok(2));
     assert!(records.len() >= 4, "{records:?}");
     let listed = &shard.list()[0];
     assert_eq!((&*listed.group, listed.state, listed.group_type), ("g", "Stable", GroupType::Consumer));
@@ -253,8 +253,8 @@ fn consumer_group_is_listed_and_deleted_after_its_member_expires() {
 #[test]
 fn heartbeat_does_not_restart_session_when_its_effects_are_dropped() {
     let mut shard = shard();
-    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
-    let (result, dropped) = shard.consumer_heartbeat(&"g".into(), &heartbeat("m", 1), &Orders, Uuid::nil(), clock(900));
+    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(2));
+    let (result, dropped) = shard.consumer_heartbeat(&"g".into(), &heartbeat("m", 2), &Orders, Uuid::nil(), clock(900));
     assert!(result.is_ok() && !dropped.prepared.is_empty(), "{dropped:?}");
 
     // The next operation that succeeds does not complete the heartbeat.
@@ -268,7 +268,7 @@ fn member_expires_by_group_session_timeout_when_overridden() {
     for restarts_sessions in [false, true] {
         let mut shard = shard();
         shard.configure_group("g".into(), timeouts);
-        assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
+        assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(2));
         if restarts_sessions {
             shard.restart_consumer_sessions(MonotonicMillis(0));
         }
@@ -280,16 +280,16 @@ fn member_expires_by_group_session_timeout_when_overridden() {
 #[test]
 fn offset_commit_and_fetch_validate_member_epoch() {
     let mut shard = shard();
-    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
+    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(2));
     let commits = |shard: &mut GroupShard, epoch| {
         let committer =
             Committer { member: "m".into(), generation_or_member_epoch: epoch, api_version: 9, ..non_member() };
         shard.commit(&"g".into(), &committer, vec![commit(0, 7)], None, &Orders, clock(1)).0
     };
-    assert_eq!(commits(&mut shard, 1), Ok(vec![ErrorCode::None]));
+    assert_eq!(commits(&mut shard, 2), Ok(vec![ErrorCode::None]));
     assert_eq!(commits(&mut shard, 0), Err(ErrorCode::StaleMemberEpoch));
     assert_eq!(shard.check_fetch("g", Some(&"m".into()), MemberEpoch(0)), Err(ErrorCode::StaleMemberEpoch));
-    assert_eq!(shard.check_fetch("g", Some(&"m".into()), MemberEpoch(1)), Ok(()));
+    assert_eq!(shard.check_fetch("g", Some(&"m".into()), MemberEpoch(2)), Ok(()));
     assert_eq!(shard.check_fetch("g", None, MemberEpoch(-1)), Ok(()));
 }
 
@@ -297,9 +297,9 @@ fn offset_commit_and_fetch_validate_member_epoch() {
 fn empty_group_changes_protocol_and_keeps_offsets() {
     let mut shard = shard();
     committed(&mut shard, "g", 0);
-    assert_eq!(send(&mut shard, &heartbeat("m", 5), 1).0, Err(ErrorCode::GroupIdNotFound));
+    assert_eq!(send(&mut shard, &heartbeat("m", 6), 1).0, Err(ErrorCode::GroupIdNotFound));
     let (epoch, records) = send(&mut shard, &heartbeat("m", 0), 2);
-    assert_eq!(epoch, Ok(1));
+    assert_eq!(epoch, Ok(2));
     assert!(matches!(records[0], Record::ClassicGroup { value: None, .. }));
     assert_eq!(shard.list()[0].group_type, GroupType::Consumer);
     assert_eq!(send(&mut shard, &HeartbeatRequest { topics: None, ..heartbeat("m", -1) }, 4).0, Ok(-1));
@@ -330,7 +330,7 @@ fn load_restores_consumer_group_and_starts_timers() {
 fn consumer_group_rejects_classic_join_that_exceeds_record_limit() {
     let mut shard = shard();
     shard.config.consumer.record_bytes_max = 10_000;
-    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
+    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(2));
     let request = JoinRequest { protocols: vec![("range".into(), vec![0; 20_000].into())], ..join("n") };
     let joined = shard.join(&"g".into(), request, Ticket(1), Uuid::nil(), &Orders, clock(1));
     assert!(
@@ -477,10 +477,10 @@ impl Topics for Recreated {
 #[test]
 fn consumer_group_is_reassigned_when_subscribed_topic_changes() {
     let mut shard = shard();
-    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
+    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(2));
     shard.on_topics_changed(&SortedSet::from(["orders".into()]));
-    let (_, effects) = shard.consumer_heartbeat(&"g".into(), &heartbeat("m", 1), &Recreated, Uuid::nil(), clock(1));
+    let (_, effects) = shard.consumer_heartbeat(&"g".into(), &heartbeat("m", 2), &Recreated, Uuid::nil(), clock(1));
     let is_new_target =
-        |record: &Record| matches!(record, Record::TargetEpoch { value: Some((epoch, _)), .. } if epoch.0 == 2);
+        |record: &Record| matches!(record, Record::TargetEpoch { value: Some((epoch, _)), .. } if epoch.0 == 3);
     assert!(effects.records.iter().any(is_new_target), "{effects:?}");
 }

@@ -11,7 +11,7 @@ fn revoking() -> ConsumerFixture {
     let mut fixture = ConsumerFixture::new(&[("t", 2)]);
     fixture.send_ok(&join("a", &["t"]));
     fixture.send_ok(&join("b", &["t"]));
-    assert_eq!(fixture.send_owned("a", 1, &[("t", &[0, 1])]), "a @1 [t-0]");
+    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0, 1])]), "a @2 [t-0]");
     fixture
 }
 
@@ -33,7 +33,7 @@ fn group_is_classic_when_members_remain_and_all_are_classic() {
 #[test]
 fn group_is_reconciled_when_remaining_members_have_reached_up_to_date_target() {
     let mut fixture = revoking();
-    fixture.send_owned("a", 1, &[("t", &[0])]);
+    fixture.send_owned("a", 2, &[("t", &[0])]);
     assert!(!fixture.group.is_reconciled_without(&ids(&["a"])), "b has not received its partition");
     assert!(fixture.group.is_reconciled_without(&ids(&["b"])));
     fixture.send_ok(&request("b", -1));

@@ -27,14 +27,14 @@ fn fetch(fixture: &ConsumerFixture, member: Option<&str>, epoch: i32) -> Option<
 fn commit_requires_member_with_current_epoch() {
     let mut fixture = ConsumerFixture::new(&[("t", 1)]);
     fixture.send_ok(&join("a", &["t"]));
-    assert_eq!(commit(&fixture, "a", 1, 9, false), None);
+    assert_eq!(commit(&fixture, "a", 2, 9, false), None);
     assert_eq!(commit(&fixture, "a", 0, 9, false), Some(ErrorCode::StaleMemberEpoch));
-    assert_eq!(commit(&fixture, "a", 2, 9, false), Some(ErrorCode::StaleMemberEpoch));
-    assert_eq!(commit(&fixture, "b", 1, 9, false), Some(ErrorCode::UnknownMemberId));
+    assert_eq!(commit(&fixture, "a", 3, 9, false), Some(ErrorCode::StaleMemberEpoch));
+    assert_eq!(commit(&fixture, "b", 2, 9, false), Some(ErrorCode::UnknownMemberId));
     assert_eq!(commit(&fixture, "", -1, 9, false), Some(ErrorCode::UnknownMemberId), "the group has members");
-    assert_eq!(commit(&fixture, "a", 1, 8, false), Some(ErrorCode::UnsupportedVersion));
-    assert_eq!(commit(&fixture, "a", 1, 3, true), None, "TxnOffsetCommit has separate version numbers");
-    assert_eq!(commit(&fixture, "b", 1, 8, false), Some(ErrorCode::UnknownMemberId));
+    assert_eq!(commit(&fixture, "a", 2, 8, false), Some(ErrorCode::UnsupportedVersion));
+    assert_eq!(commit(&fixture, "a", 2, 3, true), None, "TxnOffsetCommit has separate version numbers");
+    assert_eq!(commit(&fixture, "b", 2, 8, false), Some(ErrorCode::UnknownMemberId));
 }
 
 #[test]
@@ -42,21 +42,21 @@ fn commit_with_older_epoch_succeeds_only_for_partitions_kept_since() {
     let mut fixture = ConsumerFixture::new(&[("t", 2), ("other", 1)]);
     fixture.send_ok(&join("a", &["t"]));
     fixture.send_ok(&join("b", &["other"]));
-    assert_eq!(fixture.send_ok(&request("a", 1)), "a @2");
-    assert!(may_commit(&fixture, "a", 1, &[0, 1]));
-    assert!(!may_commit(&fixture, "a", 0, &[0]) && !may_commit(&fixture, "a", 3, &[0]));
+    assert_eq!(fixture.send_ok(&request("a", 2)), "a @3");
+    assert!(may_commit(&fixture, "a", 2, &[0, 1]));
+    assert!(!may_commit(&fixture, "a", 0, &[0]) && !may_commit(&fixture, "a", 4, &[0]));
 
     fixture.send_ok(&join("c", &["t"]));
-    assert_eq!(fixture.send_ok(&request("a", 2)), "a @2 [t-0]");
-    assert!(may_commit(&fixture, "a", 1, &[0, 1]), "a partition is owned until it is revoked");
-    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @3");
-    assert!(may_commit(&fixture, "a", 1, &[0]) && !may_commit(&fixture, "a", 2, &[0, 1]));
+    assert_eq!(fixture.send_ok(&request("a", 3)), "a @3 [t-0]");
+    assert!(may_commit(&fixture, "a", 2, &[0, 1]), "a partition is owned until it is revoked");
+    assert_eq!(fixture.send_owned("a", 3, &[("t", &[0])]), "a @4");
+    assert!(may_commit(&fixture, "a", 2, &[0]) && !may_commit(&fixture, "a", 3, &[0, 1]));
 
     fixture.send_ok(&request("c", -1));
-    assert_eq!(fixture.send_ok(&request("a", 3)), "a @4 [t-0 t-1]");
+    assert_eq!(fixture.send_ok(&request("a", 4)), "a @5 [t-0 t-1]");
     fixture.reload();
-    assert!(may_commit(&fixture, "a", 1, &[0]));
-    assert!(!may_commit(&fixture, "a", 3, &[1]), "another member may have committed meanwhile");
+    assert!(may_commit(&fixture, "a", 2, &[0]));
+    assert!(!may_commit(&fixture, "a", 4, &[1]), "another member may have committed meanwhile");
 }
 
 #[test]
@@ -66,11 +66,11 @@ fn commit_with_older_epoch_fails_when_member_has_rejoined_since() {
         fixture.send_ok(&join("a", &["t"]));
         fixture.send_ok(&join("b", &["other"]));
         if is_reconciled {
-            fixture.send_ok(&request("a", 1));
+            fixture.send_ok(&request("a", 2));
         }
-        assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @2 [t-0]");
+        assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @3 [t-0]");
         fixture.reload();
-        assert!(may_commit(&fixture, "a", 2, &[0]) && !may_commit(&fixture, "a", 1, &[0]));
+        assert!(may_commit(&fixture, "a", 3, &[0]) && !may_commit(&fixture, "a", 2, &[0]));
     }
 }
 
@@ -79,11 +79,11 @@ fn commit_with_older_epoch_fails_when_static_member_has_rejoined_since() {
     let mut fixture = ConsumerFixture::new(&[("t", 1), ("other", 1)]);
     fixture.send_ok(&as_instance(join("a", &["t"]), "i"));
     fixture.send_ok(&join("b", &["other"]));
-    fixture.send_ok(&request("a", 1));
+    fixture.send_ok(&request("a", 2));
     fixture.send_ok(&as_instance(request("a", -2), "i"));
-    assert!(!may_commit(&fixture, "a", 1, &[0]));
-    assert_eq!(fixture.send_ok(&as_instance(join("a", &["t"]), "i")), "a @2 [t-0]");
-    assert!(!may_commit(&fixture, "a", 1, &[0]));
+    assert!(!may_commit(&fixture, "a", 2, &[0]));
+    assert_eq!(fixture.send_ok(&as_instance(join("a", &["t"]), "i")), "a @3 [t-0]");
+    assert!(!may_commit(&fixture, "a", 2, &[0]));
 }
 
 #[test]
@@ -100,10 +100,10 @@ fn offset_fetch_requires_current_epoch_or_no_member() {
     let mut fixture = ConsumerFixture::new(&[("t", 1)]);
     fixture.send_ok(&join("a", &["t"]));
     assert_eq!(fetch(&fixture, None, -1), None);
-    assert_eq!(fetch(&fixture, Some("a"), 1), None);
-    assert_eq!(fetch(&fixture, Some("a"), 2), Some(ErrorCode::StaleMemberEpoch));
-    assert_eq!(fetch(&fixture, Some("b"), 1), Some(ErrorCode::UnknownMemberId));
-    assert_eq!(fetch(&fixture, None, 1), Some(ErrorCode::UnknownMemberId));
+    assert_eq!(fetch(&fixture, Some("a"), 2), None);
+    assert_eq!(fetch(&fixture, Some("a"), 3), Some(ErrorCode::StaleMemberEpoch));
+    assert_eq!(fetch(&fixture, Some("b"), 2), Some(ErrorCode::UnknownMemberId));
+    assert_eq!(fetch(&fixture, None, 2), Some(ErrorCode::UnknownMemberId));
 }
 
 #[test]
@@ -113,8 +113,8 @@ fn classic_member_uses_generation_and_own_session_timeout() {
     let mut value = fixture.state().members()["a"].clone();
     value.classic = Some(ClassicMemberMetadata { session_timeout_ms: 6_000, protocols: Vec::new() });
     fixture.append(&[Record::Member { group: "g".into(), member: "a".into(), value: Some(value) }]);
-    assert_eq!(commit(&fixture, "a", 1, 2, false), None);
-    assert_eq!(commit(&fixture, "a", 2, 2, false), Some(ErrorCode::IllegalGeneration));
+    assert_eq!(commit(&fixture, "a", 2, 2, false), None);
+    assert_eq!(commit(&fixture, "a", 3, 2, false), Some(ErrorCode::IllegalGeneration));
     let described = fixture.group.describe(&fixture.cluster, &fixture.config);
     assert_eq!(described.members[0].member_type, MemberType::Classic);
     // A classic member uses its own session timeout.
@@ -131,10 +131,10 @@ fn describe_returns_current_and_target_assignments() {
     let described = fixture.group.describe(&fixture.cluster, &fixture.config);
     assert_eq!(
         (described.state, described.group_epoch.0, described.target_epoch.0),
-        (ConsumerGroupState::Reconciling, 2, 2)
+        (ConsumerGroupState::Reconciling, 3, 3)
     );
     let a = &described.members[0];
-    assert_eq!((&*a.member, a.member_epoch, a.member_type), ("a", MemberEpoch(1), MemberType::Consumer));
+    assert_eq!((&*a.member, a.member_epoch, a.member_type), ("a", MemberEpoch(2), MemberType::Consumer));
     assert_eq!(a.value.instance, Some("i".into()));
     let counts: Vec<_> = described
         .members
@@ -144,7 +144,7 @@ fn describe_returns_current_and_target_assignments() {
     assert_eq!(counts, [[2, 1], [0, 1]]);
     assert_eq!(&*a.assignment[0].topic, "t");
     let owned = Some(fixture.partitions(&[("t", &[0, 1])]));
-    let heartbeat = as_instance(crate::consumer::HeartbeatRequest { owned, ..super::harness::request("a", 1) }, "i");
+    let heartbeat = as_instance(crate::consumer::HeartbeatRequest { owned, ..super::harness::request("a", 2) }, "i");
     assert_eq!(fixture.send_ok(&heartbeat).matches("t-").count(), 1, "a must revoke a partition");
     let described = fixture.group.describe(&fixture.cluster, &fixture.config);
     assert_eq!(described.members[0].assignment[0].partitions.len(), 2, "a has not revoked it yet");

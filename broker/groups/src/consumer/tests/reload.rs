@@ -10,7 +10,7 @@ fn rebalancing() -> ConsumerFixture {
     let mut fixture = ConsumerFixture::new(&[("t", 2)]);
     fixture.send_ok(&as_instance(join("a", &["t"]), "i"));
     fixture.send_ok(&join("b", &["t"]));
-    fixture.send_owned("a", 1, &[("t", &[0, 1])]);
+    fixture.send_owned("a", 2, &[("t", &[0, 1])]);
     fixture
 }
 

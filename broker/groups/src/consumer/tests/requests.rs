@@ -24,7 +24,7 @@ fn join_is_invalid_when_required_field_is_missing() {
     for request in invalid {
         assert_eq!(fixture.send_err(&request), ErrorCode::InvalidRequest, "{request:?}");
     }
-    assert_eq!(fixture.send_ok(&valid), "a @1 [t-0 t-1 t-2]");
+    assert_eq!(fixture.send_ok(&valid), "a @2 [t-0 t-1 t-2]");
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn join_is_invalid_when_metadata_exceeds_record_limit() {
     let names: Vec<String> = (0..100).map(|at| format!("{at:0>100}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     assert_eq!(fixture.send_err(&join("a", &names)), ErrorCode::InvalidRequest);
-    assert_eq!(fixture.send_ok(&join("a", &names[..90])), "a @1 []");
+    assert_eq!(fixture.send_ok(&join("a", &names[..90])), "a @2 []");
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn join_is_rejected_when_assignor_is_not_configured() {
 fn coordinator_generates_member_id_in_version_0() {
     let mut fixture = ConsumerFixture::new(&[("t", 1)]);
     let request = HeartbeatRequest { api_version: 0, member: MemberId::default(), ..join("", &["t"]) };
-    assert_eq!(fixture.send_ok(&request), "00000000-0000-0000-0000-000000000001 @1 [t-0]");
+    assert_eq!(fixture.send_ok(&request), "00000000-0000-0000-0000-000000000001 @2 [t-0]");
 }
 
 #[test]
@@ -82,15 +82,15 @@ fn full_group_rejects_only_new_members() {
     fixture.config.size_max = 1;
     fixture.send_ok(&join("a", &["t"]));
     assert_eq!(fixture.send_err(&join("b", &["t"])), ErrorCode::GroupMaxSizeReached);
-    assert_eq!(fixture.send_ok(&request("a", 1)), "a @1");
-    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @1 [t-0 t-1 t-2]");
+    assert_eq!(fixture.send_ok(&request("a", 2)), "a @2");
+    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @2 [t-0 t-1 t-2]");
 }
 
 #[test]
 fn heartbeat_is_fenced_when_epoch_is_ahead() {
     let mut fixture = ConsumerFixture::new(&[("t", 3)]);
     fixture.send_ok(&join("a", &["t"]));
-    assert_eq!(fixture.send_err(&request("a", 2)), ErrorCode::FencedMemberEpoch);
+    assert_eq!(fixture.send_err(&request("a", 3)), ErrorCode::FencedMemberEpoch);
 }
 
 #[test]
@@ -98,16 +98,16 @@ fn previous_epoch_is_accepted_when_owned_partitions_are_assigned() {
     let mut fixture = ConsumerFixture::new(&[("t", 2)]);
     fixture.send_ok(&join("a", &["t"]));
     fixture.send_ok(&join("b", &["t"]));
-    assert_eq!(fixture.send_owned("a", 1, &[("t", &[0, 1])]), "a @1 [t-0]");
-    assert_eq!(fixture.send_owned("a", 1, &[("t", &[0])]), "a @2");
+    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0, 1])]), "a @2 [t-0]");
+    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @3");
 
     // The response was lost, so the member repeats its previous epoch.
-    assert_eq!(fixture.send_owned("a", 1, &[("t", &[0])]), "a @2");
-    assert_eq!(fixture.send_owned("a", 1, &[]), "a @2");
-    let all = HeartbeatRequest { owned: Some(fixture.partitions(&[("t", &[0, 1])])), ..request("a", 1) };
+    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @3");
+    assert_eq!(fixture.send_owned("a", 2, &[]), "a @3");
+    let all = HeartbeatRequest { owned: Some(fixture.partitions(&[("t", &[0, 1])])), ..request("a", 2) };
     assert_eq!(fixture.send_err(&all), ErrorCode::FencedMemberEpoch);
     assert_eq!(
-        fixture.send_err(&request("a", 1)),
+        fixture.send_err(&request("a", 2)),
         ErrorCode::FencedMemberEpoch,
         "the request omits the owned partitions"
     );
@@ -117,11 +117,11 @@ fn previous_epoch_is_accepted_when_owned_partitions_are_assigned() {
 fn heartbeat_is_fenced_when_epoch_is_older_than_previous() {
     let mut fixture = ConsumerFixture::new(&[("t", 2)]);
     fixture.send_ok(&join("a", &["t"]));
-    for epoch in 1..3 {
+    for epoch in 2..4 {
         fixture.change_topic("t", 2 + epoch as usize);
         fixture.send_owned("a", epoch, &[("t", &[0, 1])]);
     }
-    let old = HeartbeatRequest { owned: Some(TopicPartitions::new()), ..request("a", 1) };
+    let old = HeartbeatRequest { owned: Some(TopicPartitions::new()), ..request("a", 2) };
     assert_eq!(fixture.send_err(&old), ErrorCode::FencedMemberEpoch);
 }
 
@@ -130,8 +130,8 @@ fn rejoining_member_keeps_its_assignment() {
     let mut fixture = ConsumerFixture::new(&[("t", 2)]);
     fixture.send_ok(&join("a", &["t"]));
     fixture.change_topic("t", 3);
-    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @2 [t-0 t-1 t-2]");
-    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @2 [t-0 t-1 t-2]");
+    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @3 [t-0 t-1 t-2]");
+    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @3 [t-0 t-1 t-2]");
 }
 
 #[test]
@@ -148,19 +148,19 @@ fn response_includes_heartbeat_interval() {
 #[test]
 fn response_includes_assignment_when_changed_or_request_is_full() {
     let mut fixture = ConsumerFixture::new(&[("t", 1)]);
-    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @1 [t-0]");
-    assert_eq!(fixture.send_ok(&request("a", 1)), "a @1");
-    let full = HeartbeatRequest { member_epoch: MemberEpoch(1), ..join("a", &["t"]) };
-    assert_eq!(fixture.send_ok(&full), "a @1 [t-0]");
+    assert_eq!(fixture.send_ok(&join("a", &["t"])), "a @2 [t-0]");
+    assert_eq!(fixture.send_ok(&request("a", 2)), "a @2");
+    let full = HeartbeatRequest { member_epoch: MemberEpoch(2), ..join("a", &["t"]) };
+    assert_eq!(fixture.send_ok(&full), "a @2 [t-0]");
     fixture.change_topic("t", 2);
-    assert_eq!(fixture.send_ok(&request("a", 1)), "a @2 [t-0 t-1]");
+    assert_eq!(fixture.send_ok(&request("a", 2)), "a @3 [t-0 t-1]");
 }
 
 #[test]
 fn heartbeat_writes_no_records_when_nothing_changes() {
     let mut fixture = ConsumerFixture::new(&[("t", 1)]);
     fixture.send_ok(&join("a", &["t"]));
-    let heartbeat = fixture.dry_run(&request("a", 1)).expect("the heartbeat succeeds");
+    let heartbeat = fixture.dry_run(&request("a", 2)).expect("the heartbeat succeeds");
     assert_eq!(heartbeat.records, []);
 }
 
@@ -172,8 +172,8 @@ fn member_is_fenced_when_session_expires() {
     fixture.send_ok(&join("b", &["t"]));
     assert_eq!(fixture.advance(14_999), []);
     assert_eq!(fixture.advance(1), [("a".into(), MemberTimeout::Session)]);
-    assert_eq!(fixture.send_owned("b", 2, &[]), "b @3 [t-0 t-1]");
-    assert_eq!(fixture.send_err(&request("a", 1)), ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.send_owned("b", 3, &[]), "b @4 [t-0 t-1]");
+    assert_eq!(fixture.send_err(&request("a", 2)), ErrorCode::UnknownMemberId);
 }
 
 #[test]
@@ -182,10 +182,10 @@ fn heartbeat_restarts_session_timeout() {
     fixture.send_ok(&join("a", &["t"]));
     for _ in 0..3 {
         assert_eq!(fixture.advance(44_999), []);
-        fixture.send_ok(&request("a", 1));
+        fixture.send_ok(&request("a", 2));
     }
     assert_eq!(fixture.advance(45_000), [("a".into(), MemberTimeout::Session)]);
-    fixture.check("Empty 2/2");
+    fixture.check("Empty 3/3");
     assert_eq!(fixture.group.next_deadline(), None);
 }
 

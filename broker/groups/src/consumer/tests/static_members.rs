@@ -9,9 +9,9 @@ fn two() -> ConsumerFixture {
     let mut fixture = ConsumerFixture::new(&[("t", 2)]);
     fixture.send_ok(&as_instance(join("a", &["t"]), "i1"));
     fixture.send_ok(&as_instance(join("b", &["t"]), "i2"));
-    fixture.send_owned("a", 1, &[("t", &[0])]);
-    fixture.send_owned("b", 2, &[]);
-    fixture.check("Stable 2/2\na @2 stable [t-0]\nb @2 stable [t-1]");
+    fixture.send_owned("a", 2, &[("t", &[0])]);
+    fixture.send_owned("b", 3, &[]);
+    fixture.check("Stable 3/3\na @3 stable [t-0]\nb @3 stable [t-1]");
     fixture
 }
 
@@ -19,29 +19,29 @@ fn two() -> ConsumerFixture {
 fn static_member_keeps_assignment_during_temporary_leave() {
     let mut fixture = two();
     assert_eq!(fixture.send_ok(&as_instance(request("b", -2), "i2")), "b @-2");
-    fixture.check("Reconciling 2/2\na @2 stable [t-0]\nb @-2 stable [t-1]");
+    fixture.check("Reconciling 3/3\na @3 stable [t-0]\nb @-2 stable [t-1]");
     // The other members are affected neither by the leave nor by the return under a new member id.
-    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @2");
-    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i2")), "c @2 [t-1]");
-    fixture.check("Stable 2/2\na @2 stable [t-0]\nc @2 stable [t-1]");
-    assert_eq!(fixture.send_err(&as_instance(request("b", 2), "i2")), ErrorCode::FencedInstanceId);
+    assert_eq!(fixture.send_owned("a", 3, &[("t", &[0])]), "a @3");
+    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i2")), "c @3 [t-1]");
+    fixture.check("Stable 3/3\na @3 stable [t-0]\nc @3 stable [t-1]");
+    assert_eq!(fixture.send_err(&as_instance(request("b", 3), "i2")), ErrorCode::FencedInstanceId);
     assert_eq!(fixture.send_err(&as_instance(request("b", -1), "i2")), ErrorCode::FencedInstanceId);
-    assert_eq!(fixture.send_err(&request("b", 2)), ErrorCode::UnknownMemberId);
+    assert_eq!(fixture.send_err(&request("b", 3)), ErrorCode::UnknownMemberId);
 }
 
 #[test]
 fn static_member_can_return_with_same_member_id() {
     let mut fixture = two();
     fixture.send_ok(&as_instance(request("b", -2), "i2"));
-    assert_eq!(fixture.send_ok(&as_instance(join("b", &["t"]), "i2")), "b @2 [t-1]");
-    fixture.check("Stable 2/2\na @2 stable [t-0]\nb @2 stable [t-1]");
+    assert_eq!(fixture.send_ok(&as_instance(join("b", &["t"]), "i2")), "b @3 [t-1]");
+    fixture.check("Stable 3/3\na @3 stable [t-0]\nb @3 stable [t-1]");
 }
 
 #[test]
 fn old_epoch_is_fenced_after_temporary_leave() {
     let mut fixture = two();
     fixture.send_ok(&as_instance(request("b", -2), "i2"));
-    assert_eq!(fixture.send_err(&as_instance(request("b", 2), "i2")), ErrorCode::FencedMemberEpoch);
+    assert_eq!(fixture.send_err(&as_instance(request("b", 3), "i2")), ErrorCode::FencedMemberEpoch);
 }
 
 #[test]
@@ -53,26 +53,26 @@ fn join_is_rejected_when_instance_id_is_unreleased() {
 #[test]
 fn static_member_can_rejoin_with_own_member_id_without_leaving() {
     let mut fixture = two();
-    assert_eq!(fixture.send_ok(&as_instance(join("b", &["t"]), "i2")), "b @2 [t-1]");
+    assert_eq!(fixture.send_ok(&as_instance(join("b", &["t"]), "i2")), "b @3 [t-1]");
 }
 
 #[test]
 fn static_member_is_removed_when_session_expires_after_temporary_leave() {
     let mut fixture = two();
     fixture.advance(40_000);
-    fixture.send_owned("a", 2, &[("t", &[0])]);
+    fixture.send_owned("a", 3, &[("t", &[0])]);
     fixture.send_ok(&as_instance(request("b", -2), "i2"));
     // The temporary leave did not renew the session.
     assert_eq!(fixture.advance(5_000), [("b".into(), MemberTimeout::Session)]);
-    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @3 [t-0 t-1]");
-    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i2")), "c @4 []");
+    assert_eq!(fixture.send_owned("a", 3, &[("t", &[0])]), "a @4 [t-0 t-1]");
+    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i2")), "c @5 []");
 }
 
 #[test]
 fn permanent_leave_releases_partitions_of_static_member() {
     let mut fixture = two();
     fixture.send_ok(&as_instance(request("b", -1), "i2"));
-    assert_eq!(fixture.send_owned("a", 2, &[("t", &[0])]), "a @3 [t-0 t-1]");
+    assert_eq!(fixture.send_owned("a", 3, &[("t", &[0])]), "a @4 [t-0 t-1]");
 }
 
 #[test]
@@ -80,13 +80,13 @@ fn temporary_leave_completes_pending_revocation() {
     let mut fixture = ConsumerFixture::new(&[("t", 2)]);
     fixture.send_ok(&as_instance(join("a", &["t"]), "i1"));
     fixture.send_ok(&join("b", &["t"]));
-    fixture.send_owned("a", 1, &[("t", &[0, 1])]);
+    fixture.send_owned("a", 2, &[("t", &[0, 1])]);
     fixture.send_ok(&as_instance(request("a", -2), "i1"));
-    assert_eq!(fixture.send_owned("b", 2, &[]), "b @2 [t-1]");
+    assert_eq!(fixture.send_owned("b", 3, &[]), "b @3 [t-1]");
     // The revocation timeout no longer applies.
     fixture.advance(31_000);
-    fixture.send_owned("b", 2, &[("t", &[1])]);
-    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i1")), "c @2 [t-0]");
+    fixture.send_owned("b", 3, &[("t", &[1])]);
+    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i1")), "c @3 [t-0]");
 }
 
 #[test]
@@ -94,8 +94,8 @@ fn static_member_is_reassigned_when_it_returns_with_new_subscription() {
     let mut fixture = ConsumerFixture::new(&[("t", 2), ("u", 1)]);
     fixture.send_ok(&as_instance(join("a", &["t"]), "i1"));
     fixture.send_ok(&as_instance(request("a", -2), "i1"));
-    assert_eq!(fixture.send_ok(&as_instance(join("c", &["u"]), "i1")), "c @2 [u-0]");
-    fixture.check("Stable 2/2\nc @2 stable [u-0]");
+    assert_eq!(fixture.send_ok(&as_instance(join("c", &["u"]), "i1")), "c @3 [u-0]");
+    fixture.check("Stable 3/3\nc @3 stable [u-0]");
 }
 
 #[test]
@@ -103,10 +103,10 @@ fn replacement_member_keeps_no_field_that_its_join_omits() {
     let mut fixture = ConsumerFixture::new(&[("t", 1), ("u", 1)]);
     let [rack, assignor, regex] = ["r", "range", "u*"].map(|text| Some(text.to_owned()));
     let first = HeartbeatRequest { rack, assignor, regex, ..join("a", &["t"]) };
-    assert_eq!(fixture.send_ok(&as_instance(first, "i1")), "a @1 [t-0 u-0]");
+    assert_eq!(fixture.send_ok(&as_instance(first, "i1")), "a @2 [t-0 u-0]");
     fixture.send_ok(&as_instance(request("a", -2), "i1"));
 
-    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i1")), "c @2 [t-0]");
+    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i1")), "c @3 [t-0]");
     let member = &fixture.state().members()["c"];
     assert_eq!([&member.rack, &member.assignor, &member.regex], [&None; 3]);
     assert_eq!(fixture.state().members().len(), 1);
@@ -120,7 +120,7 @@ fn static_member_returns_to_full_group() {
     assert_eq!(fixture.send_err(&as_instance(join("c", &["t"]), "i2")), ErrorCode::UnreleasedInstanceId);
     fixture.send_ok(&as_instance(request("b", -2), "i2"));
     assert_eq!(fixture.send_err(&as_instance(join("c", &["t"]), "i3")), ErrorCode::GroupMaxSizeReached);
-    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i2")), "c @2 [t-1]");
+    assert_eq!(fixture.send_ok(&as_instance(join("c", &["t"]), "i2")), "c @3 [t-1]");
 }
 
 #[test]
@@ -142,6 +142,6 @@ fn returning_member_starts_rebalance_only_when_it_changes_the_assignor_of_the_gr
 fn previous_epoch_is_fenced_after_temporary_leave() {
     let mut fixture = two();
     fixture.send_ok(&as_instance(request("a", -2), "i1"));
-    let delayed = HeartbeatRequest { owned: Some(fixture.partitions(&[("t", &[0])])), ..request("a", 1) };
+    let delayed = HeartbeatRequest { owned: Some(fixture.partitions(&[("t", &[0])])), ..request("a", 2) };
     assert_eq!(fixture.send_err(&as_instance(delayed, "i1")), ErrorCode::FencedMemberEpoch);
 }

@@ -32,7 +32,7 @@ fn failover_starts_no_revocation_timeout_when_member_left_temporarily() {
     let mut fixture = ConsumerFixture::new(&[("t", 2)]);
     fixture.send_ok(&as_instance(join("a", &["t"]), "i"));
     fixture.send_ok(&join("b", &["t"]));
-    fixture.send_owned("a", 1, &[("t", &[0, 1])]);
+    fixture.send_owned("a", 2, &[("t", &[0, 1])]);
     fixture.send_ok(&as_instance(request("a", -2), "i"));
     fixture.reload();
     assert_eq!(fixture.advance(44_999), []);

@@ -83,12 +83,12 @@ fn consumer_group_shows_whom_it_waits_for_and_then_whom_it_waited_for() {
     );
 
     expire(&mut shard, 45_000);
-    beat(&mut shard, "g", &heartbeat("b", 2), 47_000);
+    beat(&mut shard, "g", &heartbeat("b", 3), 47_000);
     let [ended, first] = <[_; 2]>::try_from(rebalances(&shard, "g", 60_000)).unwrap();
     assert_eq!((first.started, first.moved, first.wait), (clock(0).wall, Some(3), None));
     assert_eq!((ended.started, ended.took_ms, ended.is_in_progress), (clock(5_000).wall, 42_000, false));
     assert_eq!((ended.reason.as_str(), ended.caused_by.as_deref()), ("member-joined", Some("b")));
-    assert_eq!((ended.epoch, ended.moved, ended.restarts), (3, Some(3), 1));
+    assert_eq!((ended.epoch, ended.moved, ended.restarts), (4, Some(3), 1));
     assert_eq!(ended.waited_for, ["a"]);
     let clauses = ended.clauses();
     assert!(
@@ -132,7 +132,7 @@ fn new_coordinator_starts_its_history_from_loaded_assignment() {
     assert_eq!((history.since, history.rebalances), (clock(2_000).wall, vec![]));
 
     let topics = Some(vec!["orders".into(), "absent".into()]);
-    beat(&mut shard, "g", &HeartbeatRequest { topics, ..heartbeat("a", 1) }, 4_000);
+    beat(&mut shard, "g", &HeartbeatRequest { topics, ..heartbeat("a", 2) }, 4_000);
     let ended = rebalances(&shard, "g", 4_000).remove(0);
     assert_eq!((ended.reason.as_str(), ended.moved), ("subscription-changed", Some(0)));
 }

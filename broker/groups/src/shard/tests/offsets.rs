@@ -38,7 +38,7 @@ fn delete_offsets_removes_only_committed_offsets_of_unsubscribed_topics() {
         let mut shard = shard();
         committed(&mut shard, "g", 0);
         let request = HeartbeatRequest { topics: Some(vec![subscribed.into()]), ..heartbeat("m", 0) };
-        assert_eq!(send(&mut shard, &request, 0).0, Ok(1));
+        assert_eq!(send(&mut shard, &request, 0).0, Ok(2));
         let partitions = [0, 1].map(|index| ("orders".into(), PartitionIndex(index)));
         let (codes, effects) = shard.delete_offsets(&"g".into(), &partitions);
         assert_eq!((codes, effects.records), (Ok(vec![code; 2]), tombstones));
@@ -84,6 +84,6 @@ fn offset_of_unsubscribed_topic_expires_while_consumer_group_has_members() {
     let mut shard = shard();
     committed(&mut shard, "g", 0);
     let request = HeartbeatRequest { topics: Some(vec!["bills".into()]), ..heartbeat("m", 0) };
-    assert_eq!(send(&mut shard, &request, 30_000).0, Ok(1));
+    assert_eq!(send(&mut shard, &request, 30_000).0, Ok(2));
     assert_eq!(shard.expire(clock(60_000), &Orders).records, [orders_tombstone()]);
 }

@@ -145,14 +145,14 @@ fn consumer_group_validates_transactional_commit_only_when_it_names_a_consumer()
         shard.commit(&"g".into(), &committer, vec![], None, &Orders, clock(0)).0.err()
     };
     assert_eq!(check(&mut shard, "m", None, 1), Some(ErrorCode::IllegalGeneration));
-    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
+    assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(2));
     for (member, instance, epoch, error) in [
-        ("m", None, 1, None),
+        ("m", None, 2, None),
         ("", None, -1, None),
         ("m", None, 0, Some(ErrorCode::IllegalGeneration)),
         ("m", None, -1, Some(ErrorCode::IllegalGeneration)),
-        ("other", None, 1, Some(ErrorCode::UnknownMemberId)),
-        ("", None, 1, Some(ErrorCode::UnknownMemberId)),
+        ("other", None, 2, Some(ErrorCode::UnknownMemberId)),
+        ("", None, 2, Some(ErrorCode::UnknownMemberId)),
         ("", Some("instance"), -1, Some(ErrorCode::UnknownMemberId)),
     ] {
         assert_eq!(check(&mut shard, member, instance, epoch), error, "{member} {instance:?} {epoch}");
@@ -166,7 +166,7 @@ fn pending_offset_survives_replacement_of_simple_group_by_consumer_group() {
     for (result, expected) in [(Commit, Some(7)), (Abort, None)] {
         let mut shard = shard();
         write(&mut shard, Some(1), 0, 7, 0);
-        assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(1));
+        assert_eq!(send(&mut shard, &heartbeat("m", 0), 0).0, Ok(2));
         end(&mut shard, 1, result);
         assert_eq!((read(&shard, 0), shard.list()[0].group_type), ((expected, false), GroupType::Consumer));
     }

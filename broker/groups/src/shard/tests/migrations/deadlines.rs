@@ -60,7 +60,7 @@ fn deadline_follows_sync_and_member_expiration_in_consumer_group() {
     fixture.send(&heartbeat("m", 0)).unwrap();
     let ticket = fixture.join(short_rebalance(""));
     assert_eq!(deadline(&fixture), 5_000);
-    fixture.sync(&fixture.member(ticket), 2, &[]);
+    fixture.sync(&fixture.member(ticket), 3, &[]);
     assert_eq!(deadline(&fixture), SESSION);
     fixture.advance(SESSION);
     assert_eq!(deadline(&fixture), 45_000);

@@ -157,12 +157,12 @@ fn with_static() -> (MigrationFixture, String, i32) {
     fixture.send(&request).unwrap();
     let ticket = fixture.join(join_request("", &[]));
     let id = fixture.member(ticket);
-    let ack = HeartbeatRequest { owned: Some(orders(&[])), topics: None, ..heartbeat("m", 1) };
-    assert_eq!(fixture.send(&ack).map(|(epoch, _)| epoch), Ok(2));
-    assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(2));
-    assert!(matches!(fixture.sync_now(&id, 2), Reply::Synced(assigned) if !assigned.is_empty()));
+    let ack = HeartbeatRequest { owned: Some(orders(&[])), topics: None, ..heartbeat("m", 2) };
+    assert_eq!(fixture.send(&ack).map(|(epoch, _)| epoch), Ok(3));
+    assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(3));
+    assert!(matches!(fixture.sync_now(&id, 3), Reply::Synced(assigned) if !assigned.is_empty()));
     assert_eq!(fixture.status(), (GroupType::Consumer, "Stable"));
-    (fixture, id, 2)
+    (fixture, id, 3)
 }
 
 #[test]
@@ -211,10 +211,10 @@ fn group_downgrades_when_only_static_member_switches_protocol() {
     let mut fixture = MigrationFixture::new();
     fixture.send(&HeartbeatRequest { instance: Some("i".into()), ..heartbeat("m", 0) }).unwrap();
     let ticket = fixture.join(as_instance(join_request("", &[]), "i"));
-    assert_eq!(fixture.reply(ticket), Reply::Joined(1));
+    assert_eq!(fixture.reply(ticket), Reply::Joined(2));
     assert_eq!(fixture.status(), (GroupType::Classic, "Stable"));
     let id = fixture.member(ticket);
-    assert_eq!(fixture.sync_now(&id, 1), Reply::Synced(vec![0, 1, 2]));
+    assert_eq!(fixture.sync_now(&id, 2), Reply::Synced(vec![0, 1, 2]));
 }
 
 #[test]
@@ -299,7 +299,7 @@ fn downgrade_by_static_replacement_follows_policy_and_limits() {
         fixture.shard.config.classic.max_size = 1;
         fixture.shard.config.classic.record_bytes_max = record_bytes_max;
         fixture.send(&HeartbeatRequest { instance: Some("i".into()), ..heartbeat("m", 0) }).unwrap();
-        assert_eq!(fixture.join_now(request.clone()), Reply::Joined(1));
+        assert_eq!(fixture.join_now(request.clone()), Reply::Joined(2));
         assert_eq!(fixture.status().0, kind, "{policy:?}, {record_bytes_max}");
     }
 }

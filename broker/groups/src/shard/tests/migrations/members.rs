@@ -11,24 +11,24 @@ use crate::{
 /// Creates a consumer group with one member of each protocol. Also returns the generation and the classic member's id.
 fn mixed() -> (MigrationFixture, i32, String) {
     let mut fixture = MigrationFixture::new();
-    assert_eq!(fixture.send(&heartbeat("m", 0)), Ok((1, Some(orders(&[0, 1, 2])))));
+    assert_eq!(fixture.send(&heartbeat("m", 0)), Ok((2, Some(orders(&[0, 1, 2])))));
     let joined = fixture.join(JoinRequest { member_id_required: true, ..join_request("", &[]) });
     assert_eq!(fixture.reply(joined), Reply::Rejected(ErrorCode::MemberIdRequired));
     let id = fixture.member(joined);
-    assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(2));
-    assert_eq!(fixture.sync_now(&id, 2), Reply::Synced(vec![]));
-    (fixture, 2, id)
+    assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(3));
+    assert_eq!(fixture.sync_now(&id, 3), Reply::Synced(vec![]));
+    (fixture, 3, id)
 }
 
 #[test]
 fn classic_member_rejoins_after_its_partitions_are_released() {
     let (mut fixture, generation, id) = mixed();
     assert_eq!(fixture.heartbeat(&id, generation), Ok(()));
-    let (epoch, keeps) = fixture.send_owned("m", 1, &[0, 1, 2]);
+    let (epoch, keeps) = fixture.send_owned("m", 2, &[0, 1, 2]);
     let keeps: Vec<i32> = keeps.unwrap().values().flatten().map(|partition| partition.0).collect();
-    assert_eq!((epoch, keeps.len()), (1, 2));
+    assert_eq!((epoch, keeps.len()), (2, 2));
     assert_eq!(fixture.heartbeat(&id, generation), Ok(()));
-    assert_eq!(fixture.send_owned("m", 1, &keeps).0, generation);
+    assert_eq!(fixture.send_owned("m", 2, &keeps).0, generation);
     // The partition is released, so the classic member rejoins in the same epoch.
     assert_eq!(fixture.heartbeat(&id, generation), Err(ErrorCode::RebalanceInProgress));
     assert_eq!(fixture.join_now(join_request(&id, &[])), Reply::Joined(generation));
@@ -54,7 +54,7 @@ fn join_response_names_protocol_and_no_leader() {
 fn sync_serializes_assignment_in_subscription_version() {
     for version in [0, 1, 2, 3, 9] {
         let (mut fixture, generation, id) = mixed();
-        fixture.send_owned("m", 1, &[0]);
+        fixture.send_owned("m", 2, &[0]);
         let protocols = vec![("range".to_owned(), subscription(version, &["orders"], &[]))];
         fixture.join_now(JoinRequest { protocols, ..join_request(&id, &[]) });
         let ticket = fixture.sync(&id, generation, &[]);
@@ -70,7 +70,7 @@ fn invalid_classic_request_returns_matching_error_code() {
     let (mut fixture, generation, id) = mixed();
     for (member, generation, error) in [
         ("unknown", generation, ErrorCode::UnknownMemberId),
-        ("m", 1, ErrorCode::UnknownMemberId),
+        ("m", 2, ErrorCode::UnknownMemberId),
         (&id, generation - 1, ErrorCode::IllegalGeneration),
     ] {
         assert_eq!(fixture.heartbeat(member, generation), Err(error));
@@ -132,11 +132,11 @@ fn static_classic_member_returns_to_full_group_with_another_assignor() {
     let mut fixture = MigrationFixture::new();
     fixture.shard.config.consumer.size_max = 2;
     fixture.send(&heartbeat("m", 0)).unwrap();
-    assert_eq!(fixture.join_now(as_instance(join_request("", &[]), "i")), Reply::Joined(2));
+    assert_eq!(fixture.join_now(as_instance(join_request("", &[]), "i")), Reply::Joined(3));
 
     let protocols = vec![("sticky".to_owned(), subscription(1, &["orders"], &[]))];
     let sticky = JoinRequest { protocols, ..join_request("", &[]) };
-    assert_eq!(fixture.join_now(as_instance(sticky.clone(), "i")), Reply::Joined(2));
+    assert_eq!(fixture.join_now(as_instance(sticky.clone(), "i")), Reply::Joined(3));
     assert_eq!(fixture.join_now(as_instance(sticky, "j")), Reply::Rejected(ErrorCode::GroupMaxSizeReached));
 }
 
@@ -160,7 +160,7 @@ fn full_consumer_group_rejects_classic_join() {
     let mut fixture = MigrationFixture::new();
     fixture.config.consumer.size_max = 1;
     fixture.shard = GroupShard::new(fixture.config.clone());
-    assert_eq!(fixture.send(&heartbeat("m", 0)).map(|(epoch, _)| epoch), Ok(1));
+    assert_eq!(fixture.send(&heartbeat("m", 0)).map(|(epoch, _)| epoch), Ok(2));
     assert_eq!(fixture.join_now(join_request("", &[])), Reply::Rejected(ErrorCode::GroupMaxSizeReached));
 }
 
@@ -226,7 +226,7 @@ fn classic_member_replaces_static_member_and_drops_its_regex() {
     let mut fixture = MigrationFixture::new();
     let request = HeartbeatRequest { instance: Some("i".into()), ..heartbeat("m", 0) };
     let by_regex = HeartbeatRequest { topics: None, regex: Some("ord.*".into()), ..heartbeat("n", 0) };
-    assert_eq!(fixture.send(&request).map(|(epoch, _)| epoch), Ok(1));
+    assert_eq!(fixture.send(&request).map(|(epoch, _)| epoch), Ok(2));
     fixture.send(&HeartbeatRequest { instance: Some("j".into()), ..by_regex }).unwrap();
     let ticket = fixture.join(as_instance(join_request("", &[]), "j"));
     assert!(matches!(fixture.reply(ticket), Reply::Joined(_)));
@@ -292,9 +292,9 @@ fn static_replacement_keeps_inherited_partitions_until_it_revokes_them() {
     fixture.send(&heartbeat("n", 0)).unwrap();
     let ticket = fixture.join(as_instance(join_request("", &[0, 1, 2]), "i"));
     assert!(matches!(fixture.reply(ticket), Reply::Joined(_)));
-    assert_eq!(fixture.send_owned("n", 2, &[]), (2, None));
+    assert_eq!(fixture.send_owned("n", 3, &[]), (3, None));
     fixture.join(as_instance(join_request(&fixture.member(ticket), &[0, 1]), "i"));
-    assert_eq!(fixture.send_owned("n", 2, &[]), (2, Some(orders(&[2]))));
+    assert_eq!(fixture.send_owned("n", 3, &[]), (3, Some(orders(&[2]))));
 }
 
 #[test]
