@@ -571,36 +571,36 @@ fn consumer_group_reconciles_assignment_and_survives_coordinator_failover() {
         let connection = cluster.connect_when_ready().await;
         create_topic(&connection, "orders", 2, 3, &[]).await;
         let (first, connection) = coordinator(1, "g", None).await;
-        assert_eq!(consumer_heartbeat(&connection, "one", 0, None).await, (ErrorCode::None, 1, Some(vec![0, 1])));
+        assert_eq!(consumer_heartbeat(&connection, "one", 0, None).await, (ErrorCode::None, 2, Some(vec![0, 1])));
         // The second member gets no partition until the first has revoked one.
-        assert_eq!(consumer_heartbeat(&connection, "two", 0, None).await, (ErrorCode::None, 2, Some(vec![])));
-        let (error, epoch, kept) = consumer_heartbeat(&connection, "one", 1, Some(&[0, 1])).await;
-        assert_eq!((error, epoch, kept.as_ref().map(Vec::len)), (ErrorCode::None, 1, Some(1)));
-        assert_eq!(consumer_heartbeat(&connection, "two", 2, None).await, (ErrorCode::None, 2, None));
+        assert_eq!(consumer_heartbeat(&connection, "two", 0, None).await, (ErrorCode::None, 3, Some(vec![])));
+        let (error, epoch, kept) = consumer_heartbeat(&connection, "one", 2, Some(&[0, 1])).await;
+        assert_eq!((error, epoch, kept.as_ref().map(Vec::len)), (ErrorCode::None, 2, Some(1)));
+        assert_eq!(consumer_heartbeat(&connection, "two", 3, None).await, (ErrorCode::None, 3, None));
         let kept = kept.unwrap();
-        assert_eq!(consumer_heartbeat(&connection, "one", 1, Some(&kept)).await.1, 2);
-        let (_, _, assigned) = consumer_heartbeat(&connection, "two", 2, None).await;
+        assert_eq!(consumer_heartbeat(&connection, "one", 2, Some(&kept)).await.1, 3);
+        let (_, _, assigned) = consumer_heartbeat(&connection, "two", 3, None).await;
         assert_eq!(assigned.unwrap(), vec![1 - kept[0]]);
-        // The commit is for partition 0, which only the first member had in epoch 1.
+        // The commit is for partition 0, which only the first member had in epoch 2.
         assert_eq!(kept, [0]);
-        assert_eq!(commit(&connection, "g", ("two", 1), 7, "").await.0, ErrorCode::StaleMemberEpoch);
-        assert_eq!(commit(&connection, "g", ("one", 1), 7, "").await.0, ErrorCode::None);
+        assert_eq!(commit(&connection, "g", ("two", 2), 7, "").await.0, ErrorCode::StaleMemberEpoch);
         assert_eq!(commit(&connection, "g", ("one", 2), 7, "").await.0, ErrorCode::None);
+        assert_eq!(commit(&connection, "g", ("one", 3), 7, "").await.0, ErrorCode::None);
 
         cluster.power_off(first);
         let bootstrap = if first == 1 { 2 } else { 1 };
         let (_, connection) = coordinator(bootstrap, "g", Some(first)).await;
-        assert_eq!(consumer_heartbeat(&connection, "one", 2, None).await.0, ErrorCode::None);
-        assert_eq!(consumer_heartbeat(&connection, "one", 5, None).await.0, ErrorCode::FencedMemberEpoch);
+        assert_eq!(consumer_heartbeat(&connection, "one", 3, None).await.0, ErrorCode::None);
+        assert_eq!(consumer_heartbeat(&connection, "one", 6, None).await.0, ErrorCode::FencedMemberEpoch);
         assert_eq!(fetch(&connection, "g", 0).await.unwrap().0, 7);
         // Member "two" stops sending heartbeats, so "one" eventually gets all partitions.
         let mut all = None;
         eventually("all partitions", async || {
             time::sleep(Duration::from_secs(1)).await;
-            let epoch = if all.is_none() { 2 } else { 3 };
+            let epoch = if all.is_none() { 3 } else { 4 };
             let (error, epoch, assigned) = consumer_heartbeat(&connection, "one", epoch, None).await;
             assert_eq!(error, ErrorCode::None);
-            all = assigned.filter(|_| epoch == 3).or(all.take());
+            all = assigned.filter(|_| epoch == 4).or(all.take());
             all == Some(vec![0, 1])
         })
         .await;

@@ -9,8 +9,8 @@ use crate::record::{ConsumerGroupValue, CurrentAssignmentValue, Record, TopicPar
 use std::borrow::Cow;
 use std::ops::Deref;
 
-/// The epoch of a new group's first record. Kafka reserves epoch 1 for the empty assignment before it (`ModernGroup`).
-const FIRST_EPOCH: GroupEpoch = GroupEpoch(2);
+/// The epoch of a new group until there is something to assign. No member may get epoch 0 (`ModernGroup`).
+const INITIAL_EPOCH: GroupEpoch = GroupEpoch(1);
 
 /// The records of one request so far. Dereferences to the state with those records applied. The state is copied on the
 /// first record, and most heartbeats add none.
@@ -80,11 +80,13 @@ impl<'a> GroupDraft<'a> {
     }
 
     /// Bumps the group epoch if `force` is set, or if the metadata hash of the subscribed topics has changed
-    /// (`updateSubscriptionMetadata`).
+    /// (`updateSubscriptionMetadata`). A new group gets its record in any case.
     pub fn maybe_bump_epoch(&mut self, force: bool, topics: &dyn Topics) {
         let metadata_hash = metadata_hash(&self.known_topics(topics));
-        if force || metadata_hash != self.metadata_hash() {
-            let epoch = self.value().map_or(FIRST_EPOCH, |group| group.epoch.next());
+        let must_bump = force || metadata_hash != self.metadata_hash();
+        if must_bump || self.value().is_none() {
+            let before = self.value().map_or(INITIAL_EPOCH, |group| group.epoch);
+            let epoch = if must_bump { before.next() } else { before };
             let value = ConsumerGroupValue { epoch, metadata_hash, empty_since: None };
             self.add(Record::ConsumerGroup { group: self.id().clone(), value: Some(value) });
         }

@@ -64,8 +64,8 @@ impl ConsumerGroup {
         // Static members can all change their assignor without any other change of the group (KAFKA-20434).
         let has_new_assignor =
             preferred_assignor(&draft, context.config) != preferred_assignor(self.state(), context.config);
-        let must_bump = is_new || changed.subscription || changed.topics || has_new_assignor;
-        let refreshed = must_bump || self.needs_refresh;
+        let must_bump = changed.subscription || changed.topics || has_new_assignor;
+        let refreshed = is_new || must_bump || self.needs_refresh;
         if refreshed {
             draft.maybe_bump_epoch(must_bump, context.topics);
         }

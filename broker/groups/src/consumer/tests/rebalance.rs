@@ -89,7 +89,7 @@ fn partition_keeps_owner_when_reassigned_to_revoking_member() {
     // Member b acknowledges the revocation, and immediately gets the partition again.
     assert_eq!(fixture.send_owned("b", 2, &[("t", &[0, 1])]), "b @6 [t-0 t-1 t-2]");
     let owner = fixture.state().owner(fixture.cluster.id("t"), 2.into()).expect("the partition has an owner");
-    assert_eq!((&*owner.member, owner.member_epoch.0), ("b", 5));
+    assert_eq!((&*owner.member, owner.member_epoch.0), ("b", 6));
     fixture.check("Stable 6/6\nb @6 stable [t-0 t-1 t-2]");
 }
 

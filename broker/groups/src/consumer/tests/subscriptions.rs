@@ -34,10 +34,10 @@ fn member_revokes_partitions_of_unsubscribed_topic() {
 #[test]
 fn member_can_join_with_empty_subscription() {
     let mut fixture = ConsumerFixture::new(&[("t", 1)]);
-    assert_eq!(fixture.send_ok(&join("a", &[])), "a @2 []");
-    assert_eq!(fixture.send_ok(&join("b", &["t"])), "b @3 [t-0]");
-    fixture.check("Reconciling 3/3\na @2 stable []\nb @3 stable [t-0]");
-    assert_eq!(fixture.send_ok(&request("a", 2)), "a @3");
+    assert_eq!(fixture.send_ok(&join("a", &[])), "a @1 []");
+    assert_eq!(fixture.send_ok(&join("b", &["t"])), "b @2 [t-0]");
+    fixture.check("Reconciling 2/2\na @1 stable []\nb @2 stable [t-0]");
+    assert_eq!(fixture.send_ok(&request("a", 1)), "a @2");
 }
 
 /// A member that unsubscribes from a topic during a revocation must immediately revoke that topic's partitions too.
