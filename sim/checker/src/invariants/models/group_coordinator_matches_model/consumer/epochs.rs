@@ -16,8 +16,8 @@ use metadata::image::Image;
 use protocol::ids::TopicId;
 use regex::Regex;
 
-/// The epoch that the first member gives a new group.
-const FIRST_GROUP_EPOCH: i32 = 1;
+/// The epoch of a new group until there is something to assign (`ModernGroup`).
+const INITIAL_GROUP_EPOCH: i32 = 1;
 /// How long after it has matched a group's expressions a coordinator ignores new topics
 /// (`REGEX_BATCH_REFRESH_MIN_INTERVAL_MS`).
 const REGEX_PAUSE_MS: u64 = 10_000;
@@ -95,8 +95,10 @@ impl GroupOperation<'_> {
         let reasons = self.rebalance_reasons(before, former, member, is_upgrade);
         self.live.topics_compared_at = Some(self.image.offset());
 
-        let epoch = before.epoch.map_or(FIRST_GROUP_EPOCH, |epoch| epoch + i32::from(!reasons.is_empty()));
-        if !reasons.is_empty() {
+        let epoch = before.epoch.unwrap_or(INITIAL_GROUP_EPOCH) + i32::from(!reasons.is_empty());
+        if before.epoch.is_none() {
+            self.expect_rebalance(epoch, &["member-joined"]);
+        } else if !reasons.is_empty() {
             self.expect_rebalance(epoch, &reasons);
         }
         if after.epoch != Some(epoch) {
@@ -131,7 +133,7 @@ impl GroupOperation<'_> {
         let mut reasons = Vec::new();
         let is_new_member = !before.members.contains_key(former);
         let is_resubscribed = before.subscription(former) != after.subscription(member);
-        if is_new_member && (is_resubscribed || before.epoch.is_none() || is_upgrade) {
+        if is_new_member && (is_resubscribed || is_upgrade) {
             reasons.push("member-joined");
         } else if is_resubscribed {
             reasons.push("subscription-changed");
