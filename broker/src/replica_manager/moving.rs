@@ -404,10 +404,10 @@ impl ReplicaManager {
         disk.rename(name, &final_name).map_err(io)?;
         disk.sync_directory("").await.map_err(io)?;
         // The copy has the name of a log now, so it must be swapped in or removed below, even if the lock is lost.
-        let current = || partition.lock().ok()?.move_source();
-        let start_state = (RecoveryMode::Clean, current().as_ref().unwrap_or(view).log.offsets.start);
+        // This directory has not checkpointed its log start offset, so it keeps all its segments.
+        let start_state = (RecoveryMode::Clean, Offset::ZERO);
         let opened = Log::open_from(&disk, &final_name, view.config.clone(), start_state, wall_now()).await;
-        let kept_as = current().and_then(|now| now.kept_as);
+        let kept_as = partition.lock().ok().and_then(|replica| replica.move_source()?.kept_as);
         let switched = opened.map(|copy| partition.replace_log(copy, to, view, &held));
         drop(held);
         match switched {

@@ -1,6 +1,6 @@
 //! Log creation and log recovery: opens a log after a clean or an unclean shutdown.
 //!
-//! After a crash, recovery scans the log from the segment that contains the recovery point. A batch is valid if it is
+//! After a crash, recovery scans the log from the segment that has the last flushed record. A batch is valid if it is
 //! complete, its CRC matches, it starts where the previous batch ended, and its leader epoch is not lower. [`scan`] decides
 //! whether an invalid batch is a torn write, which is cut off and kept as a stray, or damage, which stays in the log.
 //! Indexes, leader epochs and producer state are rebuilt. Recovery can be interrupted and repeated at any point.
@@ -188,7 +188,8 @@ pub(crate) async fn open(
 
 /// Opens the closed copy that has just taken the name of `old`. Blocks.
 pub(crate) fn reopen(old: &Log, now: WallMillis) -> Result<Log, LogError> {
-    let start = (RecoveryMode::Clean, old.log_start_offset);
+    // The log start offset may not be checkpointed yet, so no segment below it may go.
+    let start = (RecoveryMode::Clean, Offset::ZERO);
     let loaded = load(|| LogLoader::new((&old.disk, &old.directory), old.partition, &old.config, start, now))?;
     if let Some((base, position)) = loaded.torn.first() {
         return Err(corrupt(&stem(&old.directory, *base), *position, "the copy is incomplete"));
@@ -377,7 +378,8 @@ impl LogLoader {
         self.torn_from = if self.is_recovery_point_unknown { bases[bases.len() - 1] } else { self.synced_below };
         let scans_all = scans_all || self.has(Marker::Unrecovered);
         if !scans_all {
-            self.open_closed(&bases, bases.partition_point(|base| *base <= self.synced_below).saturating_sub(1))?;
+            let durable_count = bases.partition_point(|base| *base <= self.synced_below && self.is_flushed_past(*base));
+            self.open_closed(&bases, durable_count.saturating_sub(1))?;
             if self.is_clean {
                 self.open_last_cleanly(bases[bases.len() - 1])?;
             }
@@ -464,9 +466,13 @@ impl LogLoader {
     }
 
     /// Deletes the segments that lie entirely below the log start offset. A log may roll at that offset after it was
-    /// checkpointed. If a power loss took the snapshot of that roll, the segment before it stays, to be replayed.
+    /// checkpointed. Unless the snapshot of that roll is known to be durable, the segment before it stays until retention
+    /// has synced the snapshot. So does one whose snapshot is unreadable, to be replayed.
     fn drop_deleted(&mut self, bases: &mut Vec<Offset>, log_start_offset: Offset) -> Result<(), LogError> {
         let mut count = bases.windows(2).take_while(|pair| pair[1] <= log_start_offset).count();
+        if count > 0 && bases[count] == log_start_offset && !self.is_flushed_past(log_start_offset) {
+            count -= 1;
+        }
         while count > 0 && read_snapshot((&self.disk, &self.directory), bases[count], &self.config, self.now)?.is_none()
         {
             count -= 1;
@@ -477,6 +483,12 @@ impl LogLoader {
             self.dir_changed = true;
         }
         Ok(())
+    }
+
+    /// Returns whether the indexes and the producer snapshot that a roll at `base` wrote are durable. At the recovery point
+    /// itself they may not be, because the log can have rolled after its last flush.
+    fn is_flushed_past(&self, base: Offset) -> bool {
+        self.is_clean || base < self.recovery_point
     }
 
     /// Opens the first `count` segments, which need no scan, and rebuilds their indexes if necessary.

@@ -360,6 +360,51 @@ fn flushed_records_survive_power_loss_when_crashed_process_created_segment() {
     }
 }
 
+/// Appends a batch of producer 7 with timestamp 1000, then many older ones. Flushes them, rolls, and crashes.
+async fn crash_after_roll_at_recovery_point(disk: &Disk, config: &LogConfig) -> RecoveryMode {
+    let mut log = create(disk, config.clone()).await;
+    leader_append(&mut log, producer_batch((7, 0, 0), 1, 1_000), 0).expect("disk is healthy");
+    for _ in 0..999 {
+        leader_append(&mut log, plain_batch(1, 0), 0).expect("disk is healthy");
+    }
+    log.flush().await.expect("disk is healthy");
+    assert!(log.roll(NOW).expect("disk is healthy"));
+    disk.sync_directory(DIRECTORY).await.expect("disk is healthy");
+    RecoveryMode::Unclean { recovery_point: log.recovery_point() }
+}
+
+#[test]
+fn recovery_rebuilds_indexes_of_segment_that_ends_at_recovery_point() {
+    for seed in 0..20 {
+        simulated(seed, |disk, device| async move {
+            let config = LogConfig { segment_bytes: 1 << 20, retention_ms: 500, ..tiny_config() };
+            let unclean = crash_after_roll_at_recovery_point(&disk, &config).await;
+            let index = format!("{DIRECTORY}/{:020}.timeindex", 0);
+            let written = device.written(&index);
+            device.power_loss();
+
+            let mut log = open(&disk, config, unclean).await.expect("log should open");
+            assert_eq!(delete_old_segments(&mut log, WallMillis(1_200), Offset(1_000)), 0);
+            assert_eq!(device.written(&index), written);
+        });
+    }
+}
+
+#[test]
+fn recovery_deletes_no_segment_for_snapshot_that_is_not_synced() {
+    for seed in 0..20 {
+        simulated(seed, |disk, device| async move {
+            let config = LogConfig { segment_bytes: 1 << 20, ..tiny_config() };
+            let start = (crash_after_roll_at_recovery_point(&disk, &config).await, Offset(1_000));
+            drop(Log::open_from(&disk, DIRECTORY, config.clone(), start, NOW).await.expect("log should open"));
+            device.power_loss();
+
+            let log = Log::open_from(&disk, DIRECTORY, config, start, NOW).await.expect("log should open");
+            assert!(log.producers().get(ProducerId(7)).is_some());
+        });
+    }
+}
+
 #[test]
 fn truncated_segments_stay_deleted_after_process_crash_and_power_loss() {
     for seed in 0..40 {
@@ -417,6 +462,28 @@ fn power_loss_at_each_rename_of_replacement_leaves_one_of_both_logs() {
         })
     };
     assert_eq!((0..40).map(run).collect::<collections::SortedSet<_>>().len(), 4, "each step occurs");
+}
+
+#[test]
+fn replaced_log_keeps_segments_below_start_that_is_not_checkpointed() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, tiny_config()).await;
+        let name = directory::future_name(DIRECTORY, uuid::Uuid::nil());
+        let partition = log.topic_partition().partition;
+        let mut copy = Log::create(&disk, &name, topic_id(), partition, tiny_config(), NOW).await.expect("created");
+        for each in [&mut log, &mut copy] {
+            leader_append(each, plain_batch(2, 0), 0).expect("disk is healthy");
+            assert!(each.roll(NOW).expect("disk is healthy"));
+            leader_append(each, plain_batch(2, 0), 0).expect("disk is healthy");
+        }
+        close(copy).await;
+        log.set_log_start_offset(Offset(2)).expect("disk is healthy");
+        log.replace_with(&name, "retired", NOW).expect("disk is healthy");
+        drop(log);
+
+        let unclean = RecoveryMode::Unclean { recovery_point: Offset(4) };
+        assert!(!open(&disk, tiny_config(), unclean).await.expect("log should open").is_damaged());
+    });
 }
 
 #[test]
