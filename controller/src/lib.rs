@@ -20,7 +20,7 @@ pub use config::ControllerConfig;
 pub use metadata::event;
 pub use raft::{
     DynamicQuorumConfig, IDENTITY_FILE, Leadership, LogOpenError, MemberEndpoint, QuorumOptions, RaftStartError,
-    describe_raft_request, describe_raft_response,
+    describe_raft_request, describe_raft_response, raft_snapshot_end, replay_raft_frame,
 };
 pub use socket_server::address;
 

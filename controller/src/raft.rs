@@ -53,7 +53,7 @@ use protocol::{
 };
 use runtime::{
     disk::Disk,
-    mutant,
+    mutant, observe,
     sync::{AsyncMutex, Lock, LockRank},
     time,
 };
@@ -78,6 +78,7 @@ pub use leadership::{Leadership, LeadershipWatch};
 pub use log_store::LogOpenError;
 pub use members::{MemberEndpoint, Members, ReplicaKey};
 pub use message_text::{describe_raft_request, describe_raft_response};
+pub use reporting::{raft_snapshot_end, replay_raft_frame};
 
 /// The directory of the metadata log, named as in Kafka.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
@@ -373,14 +374,27 @@ impl Raft {
                 let joined = Box::pin(self.on_join(decode(&body)?)).await;
                 response::<_, ErrorCode>(Ok(joined.map_err(|error| error.to_string())))
             }
-            RaftMessageType::Vote => response(self.raft.vote(self.admit_candidate(&body).await?).await),
+            RaftMessageType::Vote => {
+                let request = self.admit_candidate(&body).await?;
+                let vote = request.vote;
+                let result = self.raft.vote(request).await;
+                if result.as_ref().is_ok_and(|answer| answer.vote_granted) {
+                    observe::show(|| reporting::promise(vote, None));
+                }
+                response(result)
+            }
             RaftMessageType::PreVote => response(self.raft.pre_vote(self.admit_candidate(&body).await?).await),
             RaftMessageType::AppendEntries => {
                 self.require(|participation| participation != Participation::Discovering)?;
                 let request: AppendEntriesRequest<RaftTypes> = decode(&body)?;
                 let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
                 self.voter.check_entries(&request.vote, ids).map_err(diverged)?;
-                response(self.append_entries(request).await)
+                let vote = request.vote;
+                let result = self.append_entries(request).await;
+                if let Ok(Ok(matched)) = &result {
+                    observe::show(|| reporting::promise(vote, *matched));
+                }
+                response(result)
             }
             RaftMessageType::TransferLeader => {
                 self.require(|participation| participation == Participation::Voting)?;
@@ -391,7 +405,12 @@ impl Raft {
                 self.require(|participation| participation != Participation::Discovering)?;
                 let SnapshotMessage { vote, meta, image } = decode(&body)?;
                 self.voter.check_entries(&vote, meta.last_log_id.into_iter()).map_err(diverged)?;
-                response(self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: image.0 }).await)
+                let last = meta.last_log_id;
+                let result = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: image.0 }).await;
+                if result.as_ref().is_ok_and(|answer| answer.vote == vote) {
+                    observe::show(|| reporting::promise(vote, last));
+                }
+                response(result)
             }
         }
     }

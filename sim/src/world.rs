@@ -44,6 +44,7 @@ mod disks;
 mod dynamic_quorum;
 pub mod faults;
 mod file_corruption;
+mod file_inspector;
 mod file_kinds;
 mod inspector;
 mod links;
@@ -291,6 +292,8 @@ impl SimCluster {
             log_disks: self.present_log_disks(id),
             metadata_disk: host.is_controller.then(|| host.metadata_disk.clone()),
         };
+
+        self.shared.borrow_mut().files.restart(BrokerId(id));
 
         // The ledger does not follow a controller that runs on another disk than its own.
         let nodes = &mut self.shared.borrow_mut().inspector.nodes;

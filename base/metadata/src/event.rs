@@ -5,6 +5,7 @@
 
 mod brokers;
 mod partitions;
+mod promises;
 mod quorum;
 
 pub use brokers::{ClusterChange, FencingReason, RestartKind};
@@ -12,6 +13,7 @@ pub use partitions::{
     ChangeCause, Ineligibility, IsrRejection, LeaderChoice, PartitionChange, PartitionChangeKind, RejectionReason,
     ReportedLog,
 };
+pub use promises::{RaftPromise, RaftVote, StoredRaftLog};
 pub use quorum::{ActivationReason, ResignationReason};
 
 use crate::record::Record;

@@ -193,6 +193,15 @@ impl Disk {
         Self(Backend::Simulated(disk))
     }
 
+    /// Returns the simulated disk that this one wraps, if any.
+    #[cfg(feature = "simulation")]
+    pub fn as_simulated(&self) -> Option<&simulated::SimDisk> {
+        match &self.0 {
+            Backend::Real(_) => None,
+            Backend::Simulated(disk) => Some(disk),
+        }
+    }
+
     /// Returns the root path, for messages and metrics.
     pub fn root(&self) -> String {
         match &self.0 {

@@ -32,6 +32,18 @@ pub fn is_simulated() -> bool {
     false
 }
 
+/// Shows something to the subscribers of a simulation, so that they can inspect the node at this instant. Unlike [`emit`], it
+/// leaves the trace and its hash as they are. Outside a simulation the closure does not run.
+#[inline]
+pub fn show<E: Event>(event: impl FnOnce() -> E) {
+    #[cfg(feature = "simulation")]
+    if is_simulated() {
+        crate::simulation::show(&event());
+    }
+    #[cfg(not(feature = "simulation"))]
+    drop(event);
+}
+
 /// The id of a simulated node. Node 0 is the harness or, outside a simulation, this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u32);

@@ -49,6 +49,7 @@ pub use nodes::{
 pub(crate) use random::program_draw;
 pub use random::{between, buggify, chance, count_fault, draw, end_buggify, fault_count, prf, watch_coverage};
 pub use run::{SimFailure, SimOptions, SimOutcome, run};
+pub(crate) use trace::show;
 pub use trace::subscribe;
 
 /// The node that runs the scenario. It never crashes, its clock has no skew, and its incarnation is zero.

@@ -581,6 +581,7 @@ struct SegmentWriter<'a> {
 impl SegmentWriter<'_> {
     /// Appends one batch; an empty slice is ignored. `aborted` is the transaction index of the batch's old segment. An
     /// entry stays as long as its marker's record, because a consumer skips the producer's batches up to that record.
+    #[mutant("cleaner-drops-aborted-transactions", header.record_count > 0 => false)]
     fn append(&mut self, batch: &[u8], aborted: &[AbortedTransaction]) -> Result<(), LogError> {
         if batch.is_empty() {
             return Ok(());

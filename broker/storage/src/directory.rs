@@ -32,7 +32,7 @@ const META_PROPERTIES: &str = "meta.properties";
 const LOCK: &str = ".lock";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const DELETED_SUFFIX: &str = "-delete";
-pub(crate) const FUTURE_SUFFIX: &str = "-future";
+const FUTURE_SUFFIX: &str = "-future";
 /// The maximum length of a file name on common file systems.
 const NAME_BYTES_MAX: usize = 255;
 
@@ -325,6 +325,11 @@ pub fn deleted_name(directory: &str, unique: Uuid) -> String {
 /// Returns the directory name for a future replica: the copy of a log that is moving here from another log directory.
 pub fn future_name(directory: &str, unique: Uuid) -> String {
     renamed(directory, unique, FUTURE_SUFFIX)
+}
+
+/// Returns whether this is the directory of a future replica.
+pub fn is_future(directory: &str) -> bool {
+    directory.ends_with(FUTURE_SUFFIX)
 }
 
 /// Parses a name of the form `<topic>-<partition>.<32 hex digits><suffix>`. The suffix alone does not show that a

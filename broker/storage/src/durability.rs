@@ -495,11 +495,11 @@ impl Durability {
             target
         };
         match (&done, target) {
-            (Ok(()), Some(up_to)) => {
+            (Ok(()), Some(up_to)) if !self.is_offline() => {
                 let partition = self.partition;
                 crate::event::emit(&self.disk, &self.directory, || LogEvent::Synced { partition, up_to });
             }
-            (Ok(()), None) => {}
+            (Ok(()), _) => {}
             (Err(error), _) => self.fail(error, Offset::ZERO),
         }
         done

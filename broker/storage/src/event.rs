@@ -219,8 +219,8 @@ pub enum LogEvent {
 pub struct LocatedLogEvent {
     /// The log directory.
     pub disk: Disk,
-    /// Whether the log is a future replica (KIP-113).
-    pub is_future: bool,
+    /// The log's own directory in it.
+    pub directory: String,
     /// The change to the log.
     pub event: LogEvent,
 }
@@ -246,11 +246,7 @@ impl Event for LogWrite {
 
 /// Emits an event of the log in `directory`.
 pub(crate) fn emit(disk: &Disk, directory: &str, event: impl FnOnce() -> LogEvent) {
-    runtime::observe::emit(|| LocatedLogEvent {
-        disk: disk.clone(),
-        is_future: directory.ends_with(crate::directory::FUTURE_SUFFIX),
-        event: event(),
-    });
+    runtime::observe::emit(|| LocatedLogEvent { disk: disk.clone(), directory: directory.to_owned(), event: event() });
 }
 
 impl Event for LocatedLogEvent {

@@ -133,12 +133,18 @@ impl<E: IndexEntry> Index<E> {
     }
 
     /// Writes an in-memory index to its file, and keeps it in memory. Returns the file for syncing.
-    pub fn write(&mut self, disk: &Disk, path: &str) -> Result<File, LogError> {
-        let mut bytes = Vec::with_capacity(self.len() * E::BYTES);
-        for entry in self.entries_mut().iter() {
+    pub fn write(&self, disk: &Disk, path: &str) -> Result<File, LogError> {
+        write_file(disk, path, &self.encode().expect("only an index in memory is written"))
+    }
+
+    /// Returns the entries in the format of the file, or `None` if they are not in memory.
+    pub fn encode(&self) -> Option<Vec<u8>> {
+        let Entries::Memory(entries) = &self.entries else { return None };
+        let mut bytes = Vec::with_capacity(entries.len() * E::BYTES);
+        for entry in entries {
             entry.encode(&mut bytes);
         }
-        write_file(disk, path, &bytes)
+        Some(bytes)
     }
 }
 

@@ -72,6 +72,7 @@ pub mod config;
 pub mod directory;
 pub mod error;
 pub mod event;
+pub mod inspection;
 pub mod leader_epochs;
 pub mod log;
 pub mod producer_state;

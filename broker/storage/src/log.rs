@@ -7,7 +7,7 @@
 //! rejects all changes until it is reopened.
 //!
 //! **Durability.** All records below [`Log::recovery_point`] are durable. After a crash, recovery rescans from the
-//! segment that contains the checkpointed recovery point, and assumes that closed segments are durable below that
+//! last segment that starts below the checkpointed recovery point, and assumes that closed segments are durable below that
 //! offset. A segment is therefore rolled only once that assumption holds, which matters after a truncation.
 
 mod appending;
@@ -28,6 +28,7 @@ use crate::{
     durability::{Durability, SyncPlan, SyncTask},
     error::LogError,
     event::LogEvent,
+    inspection::Rewrite,
     leader_epochs::{EpochEndOffset, EpochEntry, LeaderEpochs},
     markers::Marker,
     producer_state::ProducerState,
@@ -169,6 +170,7 @@ impl Log {
         } else {
             log.set_log_start_offset(log_start_offset)?;
         }
+        log.show_derived_state(Rewrite::Opening);
         Ok(log)
     }
 
@@ -330,6 +332,7 @@ impl Log {
     }
 
     fn open_next_segment(&mut self, now: WallMillis) -> Result<(), LogError> {
+        let closed = self.active_base_offset();
         let base_offset = self.log_end_offset();
         let disk = self.disk.clone();
         let indexes = self.active_mut().close(&disk, base_offset, "")?;
@@ -341,6 +344,7 @@ impl Log {
         self.segments.push(segment);
         self.durability.dir_changed();
         self.assert_invariants();
+        self.show_segments(Rewrite::Roll, closed..);
         Ok(())
     }
 
@@ -430,7 +434,7 @@ impl Log {
         let snapshot = self.write_snapshot();
         self.offline_on_error(snapshot)?;
         // A copy inherits the checkpointed recovery point of the log that it replaces, which may be longer.
-        if self.directory.ends_with(crate::directory::FUTURE_SUFFIX) {
+        if crate::directory::is_future(&self.directory) {
             self.mark_truncated(self.log_end_offset())?;
         }
         self.durability.dir_changed();

@@ -314,6 +314,11 @@ impl Segment {
         self.find_from(earlier, offset)
     }
 
+    /// Returns the most recent batches, which lookups find without an index.
+    pub fn cached_batches(&self) -> impl Iterator<Item = &BatchSpan> {
+        self.recent.iter()
+    }
+
     /// Searches the cached batches. Returns `None` for an offset in a gap, because only a scan also returns the
     /// previous batch.
     fn find_recent(&self, offset: Offset) -> Option<BatchSpan> {
@@ -425,6 +430,7 @@ impl Segment {
     }
 
     /// Discards the in-memory state from a boundary on; the caller truncates the file. The indexes must be in memory.
+    #[mutant("truncation-keeps-time-index", to.offset => Offset(i64::MAX), in self.time_index.truncate(to.offset))]
     pub fn discard_from(&mut self, to: BatchBoundary) -> Result<(), LogError> {
         self.size = to.position;
         self.end_offset = to.offset;

@@ -3,9 +3,11 @@
 //! The directory is named like a stray log (`…-stray`), so no broker opens it. It holds segments without indexes, which
 //! `kafka-dump-log` can read. The bytes are not verified.
 
+use crate::inspection::{LogClaim, ShownLog};
 use crate::{Log, StrayKind, directory, error::LogError, recovery, segment::stem};
 use protocol::ids::{Offset, TopicPartition};
 use runtime::disk::{Disk, DiskWork, File, OpenMode};
+use runtime::observe;
 use std::{io, ops::Range};
 
 /// The size of the copy buffer.
@@ -97,6 +99,12 @@ impl StrayCopy {
         let name = directory::stray_name(&self.log_directory, self.kind);
         self.disk.rename(incomplete, &name).map_err(failed)?;
         self.disk.sync_directory("").await.map_err(failed)?;
+        observe::show(|| ShownLog {
+            disk: self.disk.clone(),
+            directory: name.clone(),
+            partition: self.partition,
+            claim: LogClaim::Quarantined,
+        });
         Ok(name)
     }
 }

@@ -30,7 +30,7 @@ use protocol::{
     ids::{Offset, ProducerId},
     record_batch::crc32c,
 };
-use runtime::disk::{Disk, File, OpenMode};
+use runtime::disk::{Disk, File, FileSlice, OpenMode};
 use std::{
     borrow::Cow,
     ops::{ControlFlow, Range},
@@ -195,6 +195,17 @@ impl TransactionIndex {
             };
         }
         Ok(())
+    }
+
+    /// Returns the encoded entries for an observer of a simulation, or none if they cannot be read.
+    pub fn peek(&self) -> Vec<u8> {
+        match &self.entries {
+            Entries::Memory(bytes) => bytes.clone(),
+            Entries::Stored(file, length) => {
+                FileSlice { file: file.clone(), position: 0, length: *length as u64 }.peek().unwrap_or_default()
+            }
+            Entries::Unknown => Vec::new(),
+        }
     }
 
     /// Returns all entries.

@@ -286,6 +286,7 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         self.clone()
     }
 
+    #[mutant("vote-is-not-stored", *vote => if vote.committed { *vote } else { Vote::new(0, protocol::ids::BrokerId::NONE) })]
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let started = time::now();
         self.write_durably(Some(LogFrame::Vote(*vote))).await?;

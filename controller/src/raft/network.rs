@@ -11,6 +11,7 @@ use super::{
     admission::VoterStatus,
     members::ReplicaKey,
     parts::{self, PART_BYTES},
+    reporting,
     types::{EncodedBytes, RaftTypes, Snapshot, SnapshotMeta, Vote},
     voter::{LocalVoter, PeerMismatch},
 };
@@ -32,7 +33,7 @@ use protocol::{
     internal::{RaftMessageType, RaftRequest, RaftResponse},
 };
 use runtime::{
-    observe::emit,
+    observe::{emit, show},
     rand,
     sync::{Lock, LockRank, Notify},
     task,
@@ -427,6 +428,7 @@ impl RaftNetworkV2<RaftTypes> for Peer {
         let timeout = option.hard_ttl() + link.voter.log.backoff().0.extra_wait();
         // The pre-vote shows whether the peer is alive.
         let is_alive = link.has_responded_within(timeout);
+        show(|| reporting::promise(request.vote, None));
         let response = self.call(RaftMessageType::Vote, &request, timeout).await;
         if is_alive && matches!(response, Err(CallError::Client(ClientError::Timeout { .. }))) {
             link.voter.log.backoff().0.on_vote_timeout(timeout);

@@ -7,6 +7,7 @@ mod inspection;
 mod mirror;
 pub mod observed;
 mod operator;
+mod promise;
 mod tenant;
 
 pub use disk::DiskChange;
@@ -19,6 +20,8 @@ pub use history::event::{
 pub use inspection::{InspectedDirectory, Inspection, MemoryCounts, segment_base};
 pub use mirror::{MIRROR_PREFIX, MOVED_GROUP, MOVED_METADATA, MirrorClaim, MirrorEvent};
 pub use operator::OperatorAction;
+pub use promise::{DurableRaftState, LogAction, Promise, RaftAction};
+pub use runtime::simulation::disk::{DirectoryImage, FileImage};
 pub use scenario::Budget;
 pub use socket_server::event::{HandlerEvent, IncomingRequest, RequestId};
 pub use tenant::{TenantEvent, TenantReply, TenantRequest};

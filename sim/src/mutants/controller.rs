@@ -300,4 +300,11 @@ pub const ALL: &[Mutant] = &[
         expected: &["heartbeats_match_model"],
         seeds_max: 1000,
     },
+    Mutant {
+        name: "vote-is-not-stored",
+        source: "Raft, figure 2",
+        about: "a controller stores only the leaders that it follows, and not its votes",
+        expected: &["promises_are_durable"],
+        seeds_max: 200,
+    },
 ];

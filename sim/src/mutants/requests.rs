@@ -90,7 +90,7 @@ pub const ALL: &[Mutant] = &[
         name: "truncation-keeps-max-timestamp",
         source: "LogSegment.truncateTo",
         about: "a truncated segment keeps the largest timestamp of the records that it has lost",
-        expected: &["lookups_match_log"],
+        expected: &["indexes_match_log"],
         seeds_max: 1000,
     },
     Mutant {

@@ -9,6 +9,7 @@ pub const ALL: &[Mutant] = &[
         source: "PostgreSQL's fsync of 2018, KIP-112",
         about: "a failed fsync is treated as successful",
         expected: &[
+            "promises_are_durable",
             "recovery_keeps_synced",
             "acked_records_are_durable",
             "isr_covers_high_watermark",
@@ -105,7 +106,7 @@ pub const ALL: &[Mutant] = &[
         name: "truncation-is-not-synced",
         source: "LogSegment.truncateTo",
         about: "a power loss can undo a truncation after the follower has fetched again",
-        expected: &["recovery_keeps_synced"],
+        expected: &["promises_are_durable"],
         seeds_max: 2000,
     },
     Mutant {
@@ -127,6 +128,7 @@ pub const ALL: &[Mutant] = &[
         source: "KAFKA-10471",
         about: "the clean shutdown file still exists when the broker starts to serve requests",
         expected: &[
+            "promises_are_durable",
             "unflushed_data_is_recovered",
             "no_false_corruption_reports",
             "recovery_keeps_synced",
@@ -321,5 +323,33 @@ pub const ALL: &[Mutant] = &[
         about: "the cleaner compacts segments that are younger than min.compaction.lag.ms",
         expected: &["compaction_waits_for_lag"],
         seeds_max: 1000,
+    },
+    Mutant {
+        name: "flush-skips-closed-segments",
+        source: "LocalLog.flush",
+        about: "a flush syncs only the active segment",
+        expected: &["promises_are_durable"],
+        seeds_max: 200,
+    },
+    Mutant {
+        name: "truncation-keeps-time-index",
+        source: "LogSegment.truncateTo",
+        about: "a truncation leaves the entries of the time index",
+        expected: &["indexes_match_log"],
+        seeds_max: 200,
+    },
+    Mutant {
+        name: "cleaner-drops-aborted-transactions",
+        source: "Cleaner.cleanSegments",
+        about: "a compacted segment has an empty transaction index",
+        expected: &["indexes_match_log"],
+        seeds_max: 200,
+    },
+    Mutant {
+        name: "snapshot-forgets-coordinator-epoch",
+        source: "ProducerStateManager.writeSnapshot",
+        about: "a producer snapshot lacks the coordinator epochs",
+        expected: &["appends_match_model"],
+        seeds_max: 200,
     },
 ];

@@ -1,9 +1,9 @@
 //! Dispatches every event of a run to its observers: the invariant checker, the client history and the recorder.
 
-use super::inspector::Inspector;
+use super::{file_inspector::FileInspector, inspector::Inspector};
 use crate::{
     event::{
-        ClusterEvent, Exchange, HandlerEvent,
+        ClusterEvent, Exchange, HandlerEvent, Inspection, RaftAction,
         observed::{AnyEvent, ObservedEvent},
     },
     invariants::InvariantChecker,
@@ -20,7 +20,7 @@ use runtime::{
     simulation::net::NetworkEvent,
 };
 use std::any::Any;
-use storage::event::LocatedLogEvent;
+use storage::{directory, event::LocatedLogEvent};
 
 /// Gets the checker that has just found a violation.
 pub type ViolationHandler = Box<dyn Fn(&InvariantChecker)>;
@@ -53,6 +53,7 @@ pub struct RunObservers {
     /// The controller that the operator has formatted with `--standalone`.
     pub(super) standalone: Option<BrokerId>,
     pub(super) inspector: Inspector,
+    pub(super) files: FileInspector,
     /// Maps the runtime's node ids to the ids of cluster nodes and clients.
     pub(super) ids: SortedMap<NodeId, i32>,
 }
@@ -86,6 +87,16 @@ impl RunObservers {
         if let Some(event) = any.downcast_ref() {
             return self.dispatch(envelope, broker, AnyEvent::GroupOperation(event));
         }
+
+        let mut effects = self.observe_other(envelope, broker, any);
+        for inspection in self.inspect_files(broker, any) {
+            effects = effects.or(self.dispatch(envelope, broker, AnyEvent::Inspection(&inspection)));
+        }
+        effects
+    }
+
+    /// Passes on any event but those of request handlers.
+    fn observe_other(&mut self, envelope: &EventEnvelope, broker: BrokerId, any: &dyn Any) -> EventEffects {
         self.meter.observe(envelope.at, any);
         let exchange = any.downcast_ref().map(|event| Exchange::new(event, SimTime::from_nanos(envelope.at)));
         let fact = if let Some(exchange) = &exchange {
@@ -94,12 +105,13 @@ impl RunObservers {
             AnyEvent::Replica(event)
         } else if let Some(event) = any.downcast_ref() {
             AnyEvent::Log(event)
-        } else if let Some(LocatedLogEvent { disk, is_future, event }) = any.downcast_ref() {
+        } else if let Some(LocatedLogEvent { disk, directory, event }) = any.downcast_ref() {
+            let is_future = directory::is_future(directory);
             if let Some(locations) = &mut self.locations {
-                let routed = locations.route(broker, (disk.root(), *is_future), event);
+                let routed = locations.route(broker, (disk.root(), is_future), event);
                 return self.dispatch_routed(envelope, broker, &routed);
             }
-            if *is_future {
+            if is_future {
                 return self.dispatch_routed(envelope, broker, &[RoutedEvent::of_future_log(broker, event)]);
             }
             AnyEvent::Log(event)
@@ -145,6 +157,27 @@ impl RunObservers {
         let routed = self.locations.as_mut().map(|locations| locations.observe(broker, fact)).unwrap_or_default();
         let effects = self.dispatch_routed(envelope, broker, &routed).or(self.dispatch(envelope, broker, fact));
         effects.or(self.inspect(envelope, broker, fact))
+    }
+
+    /// Looks at a node's files if the event shows that it relies on them, or has rewritten them.
+    fn inspect_files(&mut self, node: BrokerId, event: &dyn Any) -> Vec<Inspection> {
+        let locations = self.locations.as_ref();
+        let metadata_disk = || self.inspector.nodes.get(&node)?.metadata_disk.as_ref();
+        let found = if let Some(located) = event.downcast_ref() {
+            self.files.on_log_event(node, located, locations)
+        } else if let Some(shown) = event.downcast_ref() {
+            self.files.on_shown_log(node, shown, locations)
+        } else if let Some(change) = event.downcast_ref() {
+            return self.files.on_entry_change(node, change).into_iter().map(Inspection::Promise).collect();
+        } else if let Some(event) = event.downcast_ref() {
+            metadata_disk().and_then(|disk| self.files.on_controller_event(node, disk, event)).map(Inspection::Promise)
+        } else if let Some(promise) = event.downcast_ref() {
+            let action = RaftAction::Sends(*promise);
+            metadata_disk().and_then(|disk| self.files.raft_promise(node, disk, action)).map(Inspection::Promise)
+        } else {
+            None
+        };
+        Vec::from_iter(found)
     }
 
     /// Makes the inspections for which an event is the occasion.

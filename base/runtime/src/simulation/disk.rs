@@ -12,9 +12,11 @@ mod copying;
 mod faults;
 mod file;
 mod hanging;
+mod image;
 
 pub use faults::{DiskFaults, FileCorruption};
 pub(crate) use file::as_if_cached;
+pub use image::{DirectoryImage, EntryChange, FileImage};
 
 use self::{contents::FileContents, faults::DiskDraw};
 use super::{
@@ -24,10 +26,10 @@ use super::{
 };
 use crate::{
     disk::{DirEntry, DiskSpace, OpenMode},
-    lock,
+    lock, observe,
     sync::Notify,
 };
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use std::{
     collections::VecDeque,
     fmt, io,
@@ -81,6 +83,8 @@ struct Directory {
     pending: VecDeque<DirectoryChange>,
     /// The number of changes that have left `pending`. A sync uses it to identify the changes that preceded it.
     persisted: u64,
+    /// The names of the files that [`SimDisk::corrupt`] has ever changed or removed here.
+    corrupted: SortedSet<String>,
 }
 
 /// One atomic change of a directory. A rename both removes and adds an entry.
@@ -192,12 +196,13 @@ impl SimDisk {
     /// Corrupts a file at rest. Returns whether the file existed.
     pub fn corrupt(&self, path: &str, corrupt: FileCorruption) -> bool {
         let Ok(Inode::File(contents)) = self.find(path) else { return false };
+        let (directory, name) = self.directory_of(path).expect("the file was just found");
+        lock(&directory).corrupted.insert(name.to_owned());
         match corrupt {
             FileCorruption::FlipBit { position, bit } => lock(&contents).flip_bit(position as usize, bit),
             FileCorruption::LoseTail { length } => lock(&contents).lose_tail(length as usize),
             FileCorruption::Misdirect { from, to } => lock(&contents).misdirect(from as usize, to as usize),
             FileCorruption::Remove => {
-                let (directory, name) = self.directory_of(path).expect("the file was just found");
                 let directory = &mut *lock(&directory);
                 directory.names.remove(name);
                 directory.durable.remove(name);
@@ -358,12 +363,21 @@ impl SimDisk {
         Ok(directory.names.iter().map(entry).collect())
     }
 
+    /// Shows the run's subscribers that an entry is about to be renamed or removed, if it exists.
+    fn announce(&self, path: &str, new_name: Option<&str>) {
+        if self.find(path).is_ok() {
+            let new_name = new_name.map(str::to_owned);
+            observe::show(|| EntryChange { disk: self.clone(), path: path.to_owned(), new_name });
+        }
+    }
+
     pub(crate) fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let from = &*self.stored_path(from);
         let to = &*self.stored_path(to);
         self.check()?;
         let (directory, old_name) = self.directory_of(from)?;
         let (_, new_name) = self.directory_of(to)?;
+        self.announce(from, Some(new_name));
         let directory = &mut *lock(&directory);
         let inode = directory.names.get(old_name).cloned().ok_or_else(|| io_error(io::ErrorKind::NotFound))?;
         if let (Some(Inode::Directory(_)), _) | (Some(Inode::File(_)), Inode::Directory(_)) =
@@ -379,6 +393,7 @@ impl SimDisk {
         let path = &*self.stored_path(path);
         self.check()?;
         let (directory, name) = self.directory_of(path)?;
+        self.announce(path, None);
         let directory = &mut *lock(&directory);
         match directory.names.get(name) {
             Some(Inode::File(_)) => directory.change(Some(name.to_owned()), None),

@@ -1,6 +1,6 @@
 //! The trace of a run: a rolling hash of all events with periodic checkpoints, and event delivery to subscribers.
 
-use super::context::{Simulation, Subscriber, current_process, sim};
+use super::context::{ProcessId, Simulation, Subscriber, current_process, sim};
 use crate::observe::{Digest, Event, EventEnvelope, NodeId};
 use bytes::Bytes;
 use std::{fmt, ops::Range};
@@ -91,6 +91,17 @@ pub(super) fn emit(event: &dyn Event) {
     sim(|sim| {
         if let Some(envelope) = sim.record(process.node, process.incarnation, event) {
             sim.notify(&envelope, event);
+        }
+    });
+}
+
+/// Notifies the subscribers of an event that is no part of the trace. It gets the ordinal of the last one that is.
+pub(crate) fn show(event: &dyn Event) {
+    let Some(ProcessId { node, incarnation }) = current_process() else { return };
+    sim(|sim| {
+        if !sim.ended.get() {
+            let ordinal = sim.trace.borrow().events.saturating_sub(1);
+            sim.notify(&EventEnvelope { at: sim.now.get(), node, incarnation, ordinal }, event);
         }
     });
 }

@@ -7,11 +7,11 @@ use super::{Partition, Replica};
 use crate::partition::rejection::DeleteRecordsError;
 use protocol::ids::Offset;
 use protocol::topic_name::SHARE_STATE_TOPIC;
-use runtime::mutant;
-use runtime::time;
 use runtime::time::Instant;
+use runtime::{mutant, observe, time};
 use std::sync::Arc;
 use std::time::Duration;
+use storage::inspection::{LogClaim, ShownLog};
 use storage::{DeletedFiles, SyncTask};
 
 /// A DeleteRecords operation that the leader has applied and that waits for the followers.
@@ -58,10 +58,17 @@ impl DelayedDeleteRecords {
     }
 
     /// Waits until the low watermark reaches the requested offset, and returns it (`DelayedDeleteRecords`).
+    /// Call it once that offset is checkpointed.
     ///
     /// # Errors
     /// See [`DeleteRecordsError`]. The records remain deleted on this replica.
     pub async fn wait_for_replicas(&self, deadline: Instant) -> Result<Offset, DeleteRecordsError> {
+        observe::show(|| ShownLog {
+            disk: self.partition.disk(),
+            directory: self.partition.directory_name(),
+            partition: self.partition.id(),
+            claim: LogClaim::RecordsDeleted(self.before),
+        });
         loop {
             let moved = self.partition.shared.low_watermark_moved.notified();
             let low_watermark = self.low_watermark()?;

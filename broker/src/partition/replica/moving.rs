@@ -23,7 +23,7 @@ use runtime::disk::Stalled;
 use runtime::{mutant, rand, reachable, time};
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
-use storage::{Log, LogConfig, LogError, StrayKind, directory};
+use storage::{Log, LogConfig, LogError, StrayKind, directory, inspection::Rewrite};
 
 /// How long an append waits for a frozen log. A stalled target disk must not block the producer's connection for ever.
 const FROZEN_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -168,6 +168,7 @@ impl Replica {
         self.log.release_transactions(high_watermark);
         // The copy knows only the leader epochs that have batches.
         self.log.emit_epochs();
+        self.log.show_derived_state(Rewrite::Replacement);
         if self.state.is_elected()
             && let Err(error) = self.log.assign_epoch(leader_epoch)
         {

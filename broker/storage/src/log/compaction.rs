@@ -16,6 +16,7 @@ use crate::{
     durability::{SyncPlan, SyncTask},
     error::{AppendError, LogError},
     event::LogEvent,
+    inspection::{LogClaim, Rewrite},
     markers::Marker,
     segment::{INDEX_SUFFIXES, Segment},
 };
@@ -253,6 +254,7 @@ impl Log {
         self.segments.splice(range, [segment]);
         self.durability.dir_changed();
         self.assert_invariants();
+        self.show_segments(Rewrite::Compaction, from..=from);
         Ok(deleted)
     }
 
@@ -284,6 +286,7 @@ impl Log {
     pub fn mark_compacted(&mut self, compaction: &LogCompaction) -> Result<(), CleanError> {
         self.check_unchanged(compaction)?;
         self.first_dirty_offset = compaction.end();
+        self.show(|| LogClaim::Compacted(compaction.end()));
         Ok(())
     }
 

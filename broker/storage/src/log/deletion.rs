@@ -12,6 +12,7 @@ use crate::{
     durability::{SyncPlan, SyncTask},
     error::LogError,
     event::LogEvent,
+    inspection::Rewrite,
     recovery,
     retention::{self, RetentionCandidate},
     segment::{Segment, stem, suffixes},
@@ -116,6 +117,7 @@ impl Log {
         }
         runtime::sometimes!(!removed.is_empty(), "segments below the log start offset were deleted");
         self.assert_invariants();
+        self.show_derived_state(Rewrite::Deletion);
         Ok(deleted)
     }
 

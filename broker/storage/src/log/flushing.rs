@@ -4,6 +4,7 @@ use super::Log;
 use crate::durability::{SyncPlan, SyncTask};
 use crate::{error::LogError, markers::Marker};
 use protocol::ids::{Offset, WallMillis};
+use runtime::mutant;
 
 impl Log {
     /// Returns the offset below which the log is durable, for the recovery point checkpoint.
@@ -96,6 +97,7 @@ impl Log {
         self.durability.task(SyncPlan { tolerates_full_disk: true, ..self.flush_plan() })
     }
 
+    #[mutant("flush-skips-closed-segments", from => from.max(self.active().base_offset), in segment.end_offset > from)]
     fn flush_plan(&self) -> SyncPlan {
         let end = self.log_end_offset();
         let from = self.durability.recovery_point();

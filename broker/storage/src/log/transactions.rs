@@ -38,7 +38,7 @@ impl Log {
     }
 
     /// Iterates over the segments that end above `offset` and may have aborted transactions.
-    fn segments_with_aborts_from(&self, offset: Offset) -> impl Iterator<Item = &Segment> {
+    pub(crate) fn segments_with_aborts_from(&self, offset: Offset) -> impl Iterator<Item = &Segment> {
         let containing = |offset| self.segments.partition_point(|segment| segment.end_offset <= offset);
         let first_from = move |at: usize| {
             let noted = self.segments_with_aborts.range(self.segments.get(at)?.base_offset..).next()?;

@@ -13,6 +13,7 @@ use crate::{
     durability::{EPOCHS_FILE, SyncPlan, SyncTask},
     error::LogError,
     event::LogEvent,
+    inspection::Rewrite,
     producer_state::ProducerState,
     recovery,
     segment::{BatchBoundary, BatchLookup, Segment, corrupt, stem, suffixes},
@@ -72,6 +73,7 @@ impl Log {
         self.emit_epochs();
         runtime::sometimes!(removed, "log truncation deleted a file");
         self.assert_invariants();
+        self.show_derived_state(Rewrite::Truncation);
         Ok(self.durability.task(SyncPlan::default()))
     }
 
@@ -211,6 +213,7 @@ impl Log {
             self.replace_producers(producers)?;
         }
         self.assert_invariants();
+        self.show_derived_state(Rewrite::Truncation);
         Ok(self.durability.task(SyncPlan {
             dir: true,
             epochs: true,
@@ -260,6 +263,7 @@ impl Log {
         }
         self.replace_producers(producers)?;
         self.assert_invariants();
+        self.show_derived_state(Rewrite::Seeding);
         Ok(self.durability.task(SyncPlan { aux_files: true, dir: true, ..SyncPlan::default() }))
     }
 

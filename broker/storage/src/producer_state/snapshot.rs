@@ -26,6 +26,7 @@ use protocol::{
     ids::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
     record_batch::crc32c,
 };
+use runtime::mutant;
 
 const VERSION: i16 = 1;
 const CRC_AT: usize = 2;
@@ -56,6 +57,7 @@ pub enum SnapshotError {
 
 impl ProducerState {
     /// Encodes this state as a snapshot file, which is to be named after [`Self::end_offset`].
+    #[mutant("snapshot-forgets-coordinator-epoch", entry.coordinator_epoch => CoordinatorEpoch::UNKNOWN)]
     pub fn encode_snapshot(&self) -> Vec<u8> {
         let mut file = Vec::with_capacity(ENTRIES_AT + 4 + self.producers.len() * (ENTRY_BYTES + 1) + TRAILER.len());
         file.put_i16(VERSION);

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     error::LogError,
+    inspection::Rewrite,
     log::Log,
     producer_state::ProducerState,
     segment::Segment,
@@ -65,7 +66,9 @@ impl Log {
         match self.segments[at].transaction_index.entries(self.segments[at].stem()) {
             Err(error @ LogError::CorruptTransactionIndex { .. }) => {
                 tracing::warn!(%error, "transaction index is corrupt: rebuilding it");
-                self.rebuild_transaction_index(&mut ProducerState::new(Offset::ZERO), at, now)
+                self.rebuild_transaction_index(&mut ProducerState::new(Offset::ZERO), at, now)?;
+                self.show_derived_state(Rewrite::IndexRepair);
+                Ok(())
             }
             entries => entries.map(drop),
         }

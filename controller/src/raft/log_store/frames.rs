@@ -70,6 +70,11 @@ pub fn scan(file: &[u8]) -> FrameScan<'_> {
     FrameScan { payloads, valid_bytes: at, end }
 }
 
+/// Returns the payload and the total size of the frame at the start of `bytes`, if it is valid.
+pub fn first(bytes: &[u8]) -> Option<(&[u8], usize)> {
+    parse_frame(bytes).map(|(_, payload)| (payload, HEADER_BYTES + payload.len()))
+}
+
 /// Parses the frame at the start of `bytes`, and returns its `durable` field and its payload.
 fn parse_frame(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;

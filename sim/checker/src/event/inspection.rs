@@ -1,7 +1,9 @@
 //! Pure. What the simulator finds when it looks at a running node from outside. A node that forgets to clean up emits
-//! no event about it, so only an inspection shows what it has left behind.
+//! no event about it, so only an inspection shows what it has left behind. Nor does an event show what a node has synced.
 
+use super::{DirectoryImage, Promise};
 use protocol::ids::{Offset, TopicPartition};
+use storage::inspection::DerivedState;
 
 /// The result of one look at a node.
 #[derive(Clone, Debug)]
@@ -25,6 +27,17 @@ pub enum Inspection {
         first_dirty: Offset,
         /// The contents of each segment, in order.
         segments: Vec<Vec<u8>>,
+    },
+    /// A node at an instant at which it relies on durable state.
+    Promise(Promise),
+    /// A log right after a change that has rewritten what it derives from its batches.
+    RewrittenLog {
+        /// The log's partition, if the ledger follows this log. It does not follow a second one on the same broker.
+        in_use: Option<TopicPartition>,
+        /// What the log has derived.
+        state: DerivedState,
+        /// Its files.
+        log: DirectoryImage,
     },
 }
 

@@ -97,6 +97,8 @@ pub enum EventKind {
     Exchange,
     /// The results of inspections.
     Inspection,
+    /// The inspections of files at a promise or after a rewrite. They are frequent, and leave the ledger as it is.
+    Files,
     /// Changes of remote tiers and of the object store.
     Tier,
     /// The operations of group coordinators, one for each heartbeat.
@@ -107,9 +109,9 @@ pub enum EventKind {
 
 impl EventKind {
     /// The number of kinds.
-    pub const COUNT: usize = Self::CHANGES.len() + 2;
+    pub const COUNT: usize = Self::CHANGES.len() + 3;
 
-    /// Every kind but [`Self::Handler`] and [`Self::GroupOperation`], which only mark the steps of a node's work.
+    /// Every kind but [`Self::Handler`], [`Self::GroupOperation`] and [`Self::Files`], which only show a node's work.
     pub const CHANGES: [Self; 13] = [
         Self::Log,
         Self::Replica,
@@ -198,6 +200,7 @@ impl AnyEvent<'_> {
             Self::Transaction(_) => EventKind::Transaction,
             Self::Tenant(_) => EventKind::Tenant,
             Self::Exchange(_) => EventKind::Exchange,
+            Self::Inspection(Inspection::Promise(_) | Inspection::RewrittenLog { .. }) => EventKind::Files,
             Self::Inspection(_) => EventKind::Inspection,
             Self::Handler(_) => EventKind::Handler,
             Self::GroupOperation(_) => EventKind::GroupOperation,

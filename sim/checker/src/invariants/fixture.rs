@@ -27,6 +27,7 @@ use storage::event::{AppendOrigin, LogEvent};
 use uuid::Uuid;
 
 mod exchanges;
+pub mod files;
 mod records;
 mod requests;
 mod script;

@@ -12,10 +12,13 @@ mod deletion_is_allowed;
 mod epoch_cache_matches_log;
 mod failure_is_final;
 mod flushed_before_visible;
+mod indexes_match_log;
+pub(super) mod log_files;
 mod log_matches_topic_id;
 mod moves_complete_unnoticed;
 mod no_false_corruption_reports;
 mod node_runs_until_stopped;
+mod promises_are_durable;
 mod quarantine_has_cause;
 mod recovery_keeps_synced;
 mod truncated_data_is_quarantined;
@@ -41,4 +44,6 @@ pub(super) const ALL: &[Invariant] = &[
     copies_miss_no_deletion::INVARIANT,
     damage_is_repaired::INVARIANT,
     truncation_is_durable::INVARIANT,
+    promises_are_durable::INVARIANT,
+    indexes_match_log::INVARIANT,
 ];

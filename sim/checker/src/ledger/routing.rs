@@ -1,7 +1,7 @@
 //! Pure. Passes each event to the subjects of the ledger that it concerns, with what they need to know of the others.
 
 use super::Ledger;
-use crate::event::observed::{AnyEvent, ObservedEvent};
+use crate::event::observed::{AnyEvent, EventKind, ObservedEvent};
 use history::event::ProcessStarted;
 use metadata::event::ControllerEvent;
 use scenario::Scenario;
@@ -36,8 +36,12 @@ impl Ledger {
     /// Updates the ledger with one event.
     pub fn apply(&mut self, observed: &ObservedEvent<'_>) {
         let node = observed.broker;
-        self.now = observed.at;
         self.forget_previous_event();
+        // The choice of faults depends on the ledger and its time, and a look at the files must not change the run.
+        if observed.event.kind() == EventKind::Files {
+            return;
+        }
+        self.now = observed.at;
         if let AnyEvent::Handler(event) = observed.event {
             return self.requests.observe(node, event, &self.metadata, self.now);
         }

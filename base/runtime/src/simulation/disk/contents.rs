@@ -3,7 +3,7 @@
 //! One vector holds the written bytes. The durable state is derived from the length of the synced prefix and an undo
 //! log of later overwrites and truncations, so that the cost of an append or a sync is proportional to what it changes.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 /// The atomic write unit in bytes: after a power loss, a sector is entirely old or entirely new.
 pub const SECTOR: usize = 512;
@@ -38,7 +38,8 @@ pub struct FileContents {
     pub has_unreported_error: bool,
     /// The last-modified time, in milliseconds on the node's wall clock.
     pub modified: i64,
-    written: Vec<u8>,
+    /// Shared with the images of the file, so that taking one copies nothing.
+    written: Arc<Vec<u8>>,
     /// The length of the prefix that is durable, except for the changes in `undo`.
     synced: usize,
     undo: Vec<Undo>,
@@ -63,7 +64,7 @@ impl FileContents {
     /// Writes at a position, overwriting or extending the file. A gap is filled with zeroes.
     pub fn write(&mut self, position: usize, data: &[u8]) {
         if self.written.len() < position {
-            self.written.resize(position, 0);
+            self.written_mut().resize(position, 0);
         }
         let end = position + data.len();
         let overlap = end.min(self.written.len());
@@ -77,16 +78,16 @@ impl FileContents {
                 let old = self.written[position..kept].to_vec();
                 self.undo.push(Undo::Overwrite { order, position, old, dropped: false });
             }
-            self.written[position..overlap].copy_from_slice(&data[..overlap - position]);
+            self.written_mut()[position..overlap].copy_from_slice(&data[..overlap - position]);
             self.dropped = self.dropped.drain(..).flat_map(|range| without(range, position..overlap)).collect();
         }
-        self.written.extend_from_slice(&data[overlap.max(position) - position..]);
+        self.written_mut().extend_from_slice(&data[overlap.max(position) - position..]);
     }
 
     /// Truncates the file to `length`, or extends it with zeroes.
     pub fn truncate(&mut self, length: usize) {
         if length >= self.written.len() {
-            self.written.resize(length, 0);
+            self.written_mut().resize(length, 0);
             return;
         }
         let order = self.next_order();
@@ -98,7 +99,7 @@ impl FileContents {
         for sync in &mut self.running {
             sync.until = sync.until.min(length);
         }
-        self.written.truncate(length);
+        self.written_mut().truncate(length);
         self.dropped = self.dropped.drain(..).flat_map(|range| without(range, length..usize::MAX)).collect();
     }
 
@@ -137,11 +138,34 @@ impl FileContents {
     /// Returns the bytes that are guaranteed to be durable: the synced prefix as of its last sync.
     pub fn durable(&self) -> Vec<u8> {
         let mut copy = self.clone();
-        copy.written.truncate(copy.synced);
+        copy.drop_unsynced_tail();
         copy.roll_back(|_| false, || false);
-        copy.written.truncate(copy.synced);
+        copy.drop_unsynced_tail();
         copy.zero_dropped();
-        copy.written
+        Arc::unwrap_or_clone(copy.written)
+    }
+
+    /// Returns the written bytes without copying them.
+    pub fn share(&self) -> Arc<Vec<u8>> {
+        self.written.clone()
+    }
+
+    /// Returns the number of leading bytes that no power loss can change.
+    pub fn stable_length(&self) -> usize {
+        let first_dropped = self.dropped.iter().map(|range| range.start);
+        let first_overwritten = self.undo.iter().filter_map(|undo| match undo {
+            Undo::Overwrite { position, old, .. } => {
+                let is_unchanged = self.written.get(*position..position + old.len()) == Some(old);
+                (!is_unchanged).then_some(*position)
+            }
+            Undo::Truncate { to, .. } => Some(*to),
+        });
+        first_dropped.chain(first_overwritten).fold(self.synced, usize::min)
+    }
+
+    /// Returns whether a power loss can bring back bytes that a truncation has removed.
+    pub fn has_unsynced_truncation(&self) -> bool {
+        self.undo.iter().any(|undo| matches!(undo, Undo::Truncate { .. }))
     }
 
     /// Simulates a power loss. The synced bytes survive, with a random prefix of later truncations and random sectors
@@ -155,15 +179,15 @@ impl FileContents {
             let first = self.synced / SECTOR;
             let kept = draw() as usize % (self.written.len().div_ceil(SECTOR) - first + 1);
             let end = ((first + kept) * SECTOR).clamp(self.synced, self.written.len());
-            self.written.truncate(end);
+            self.written_mut().truncate(end);
             for sector in first..first + kept {
                 if draw().is_multiple_of(4) {
                     let range = (sector * SECTOR).clamp(self.synced, end)..((sector + 1) * SECTOR).min(end);
-                    self.written[range].fill(0);
+                    self.written_mut()[range].fill(0);
                 }
             }
         } else {
-            self.written.truncate(self.synced);
+            self.drop_unsynced_tail();
         }
         self.zero_dropped();
         self.synced = self.written.len();
@@ -172,7 +196,7 @@ impl FileContents {
 
     /// Flips one bit, also in the durable state.
     pub fn flip_bit(&mut self, position: usize, bit: u8) {
-        if let Some(byte) = self.written.get_mut(position) {
+        if let Some(byte) = self.written_mut().get_mut(position) {
             *byte ^= 1 << (bit % 8);
         }
     }
@@ -192,8 +216,16 @@ impl FileContents {
     pub fn misdirect(&mut self, from: usize, to: usize) {
         let count = SECTOR.min(self.written.len().saturating_sub(from.max(to)));
         if count > 0 {
-            self.written.copy_within(from..from + count, to);
+            self.written_mut().copy_within(from..from + count, to);
         }
+    }
+
+    fn written_mut(&mut self) -> &mut Vec<u8> {
+        Arc::make_mut(&mut self.written)
+    }
+
+    fn drop_unsynced_tail(&mut self) {
+        Arc::make_mut(&mut self.written).truncate(self.synced);
     }
 
     fn next_order(&mut self) -> u64 {
@@ -219,8 +251,8 @@ impl FileContents {
                     if truncation_is_kept(truncation) {
                         ceiling = ceiling.min(to); // older overwrites beyond this point were truncated
                     } else {
-                        self.written.truncate(to);
-                        self.written.extend_from_slice(&old);
+                        self.written_mut().truncate(to);
+                        self.written_mut().extend_from_slice(&old);
                         self.synced = to + old.len();
                         reverted = true;
                     }
@@ -231,7 +263,7 @@ impl FileContents {
                     while at < end {
                         let next = ((at / SECTOR + 1) * SECTOR).min(end);
                         if dropped || !sector_is_kept() {
-                            self.written[at..next].copy_from_slice(&old[at - position..next - position]);
+                            self.written_mut()[at..next].copy_from_slice(&old[at - position..next - position]);
                         }
                         at = next;
                     }
@@ -244,7 +276,7 @@ impl FileContents {
     fn zero_dropped(&mut self) {
         for range in std::mem::take(&mut self.dropped) {
             let end = range.end.min(self.written.len());
-            self.written[range.start.min(end)..end].fill(0);
+            self.written_mut()[range.start.min(end)..end].fill(0);
         }
     }
 }
@@ -312,6 +344,11 @@ mod tests {
                 }
                 prop_assert_eq!(contents.written(), &written[..]);
                 prop_assert_eq!(&contents.durable(), &durable);
+                let stable = contents.stable_length();
+                prop_assert_eq!(&written[..stable], &durable[..stable]);
+                if matches!(step, Step::Sync) {
+                    prop_assert_eq!(stable, written.len());
+                }
             }
         }
 
@@ -349,6 +386,7 @@ mod tests {
         let token = contents.begin_sync();
         contents.end_sync(token, true);
         assert_eq!(contents.written(), [1; 600]);
+        assert_eq!(contents.stable_length(), 0);
         contents.power_loss(|| 1);
         assert_eq!(contents.written(), [0; 600]);
     }

@@ -20,10 +20,11 @@ impl Inode {
         match self {
             Self::File(contents) => Self::File(Arc::new(Mutex::new(lock(contents).copy()))),
             Self::Directory(directory) => {
-                let names = &lock(directory).names;
+                let Directory { names, corrupted, .. } = &*lock(directory);
                 let names: collections::SortedMap<String, Self> =
                     names.iter().map(|(name, node)| (name.clone(), node.copy())).collect();
-                let copy = Directory { durable: names.clone(), names, ..Directory::default() };
+                let copy =
+                    Directory { durable: names.clone(), names, corrupted: corrupted.clone(), ..Directory::default() };
                 Self::Directory(Arc::new(Mutex::new(copy)))
             }
         }

@@ -90,6 +90,28 @@ fn file_is_lost_with_unsynced_parent_directory() {
 }
 
 #[test]
+fn image_shows_what_is_not_synced() {
+    on_disk(1, |disk, device| async move {
+        disk.create_directory("a").expect("created");
+        let file = disk.open("a/f", OpenMode::Create).expect("created");
+        file.append(b"xy").expect("appended");
+        let image = device.image("a").expect("it exists");
+        assert!(!image.is_path_durable && image.durable_file("f").is_none());
+
+        disk.sync_directory("").await.expect("synced");
+        disk.sync_directory("a").await.expect("synced");
+        let image = device.image("a").expect("it exists");
+        assert!(image.is_path_durable && image.durable_file("f").is_some_and(|file| !file.is_synced()));
+        assert_eq!(device.unsynced_directories().len(), 1);
+
+        file.sync().await.expect("synced");
+        assert!(device.unsynced_directories().is_empty());
+        file.truncate(1).expect("truncated");
+        assert!(device.file_image("a/f").is_some_and(|file| !file.is_synced() && file.stable_bytes() == b"x"));
+    });
+}
+
+#[test]
 fn atomic_write_leaves_old_or_new_contents_after_power_loss() {
     for seed in 0..50 {
         on_disk(seed, move |disk, device| async move {

@@ -11,7 +11,7 @@
 //! | [`produce`] | Is a batch appended, a duplicate, or rejected? |
 //! | [`markers`] | The same for a transaction marker |
 //! | [`verifications`] | May a batch get the refusal of its transaction coordinator? |
-//! | [`describe`] | Is the state right that a replica reports, or has when it becomes the leader? |
+//! | [`describe`] | Is the state right that a replica reports, or has when it becomes the leader or has rewritten it? |
 //!
 //! A batch is judged when it is appended, and again at its response. With `acks=0` there is only the former.
 //! The requests of a mirror's copier are left to `mirrors_match_source` and `mirrors_have_one_writer`.
@@ -27,6 +27,7 @@ mod verifications;
 
 use super::ReferenceModel;
 use crate::{
+    event::Inspection,
     invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent},
     ledger::{Batch, ServedRequest},
 };
@@ -45,7 +46,7 @@ pub const INVARIANT: Invariant = Invariant {
     description: "a leader appends, deduplicates or rejects each batch and marker as its log and its topic's configs require",
     // The ledger does not know the configs of a broker whose metadata was rolled back.
     holds_after_quorum_restore: false,
-    ..Invariant::model::<AppendModel>(&[EventKind::Handler, EventKind::Log, EventKind::Replica])
+    ..Invariant::model::<AppendModel>(&[EventKind::Handler, EventKind::Log, EventKind::Replica, EventKind::Files])
 };
 
 /// The errors that leave open whether the batch is in the log. `errors_are_justified` judges those of well-behaved
@@ -136,6 +137,10 @@ impl ReferenceModel for AppendModel {
                 self.decisions.remove(&(broker, *partition));
                 let verdict = self.judge_new_leader(ledger, (broker, *partition), producers);
                 verdict.map_err(|what| format!("{partition}: new leader {broker} {what}"))
+            }
+            AnyEvent::Inspection(Inspection::RewrittenLog { in_use: Some(tp), state, log }) => {
+                let verdict = self.judge_rewritten(ledger, observed.at, (broker, *tp), state, log);
+                verdict.map_err(|what| format!("{tp} on broker {broker}, after its {}: {what}", state.after))
             }
             _ => Ok(()),
         }

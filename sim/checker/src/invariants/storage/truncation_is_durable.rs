@@ -1,5 +1,5 @@
 //! Pure. A replica neither appends nor fetches until its truncation is durable. Unclean recovery elects the longest
-//! log, which could otherwise be one whose diverged records a power loss has restored. `recovery_keeps_synced` checks
+//! log, which could otherwise be one whose diverged records a power loss has restored. `promises_are_durable` checks
 //! that a truncation which the log reports as durable is so.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};

@@ -1,16 +1,27 @@
 //! Pure. Compares the producers that a replica reports with its log: in a DescribeProducers response (KIP-664), and
 //! when it becomes the leader. The latter finds a wrong snapshot or replay even if no producer retries (KAFKA-9892).
 //!
+//! Every replica is also judged when it has rewritten its producer state, and so are its snapshots: the one that a roll has
+//! just written, and all of them once the log has been opened, truncated or replaced.
+//!
 //! A replica with damage that is not repaired yet is left out, because it cannot replay its log.
 
 use super::{AppendModel, ReplicaId, expect_one_of, state::ProducerView};
-use crate::{invariants::Ledger, ledger::ServedRequest};
-use collections::SortedMap;
+use crate::{
+    event::DirectoryImage,
+    invariants::{Ledger, storage::log_files::with_extension},
+    ledger::ServedRequest,
+    time::SimTime,
+};
+use collections::{SortedMap, SortedSet};
 use protocol::{
-    ids::{CoordinatorEpoch, Offset, PartitionIndex, ProducerId, TopicPartition},
+    ids::{CoordinatorEpoch, Offset, PartitionIndex, ProducerId, TopicPartition, WallMillis},
     messages::{DescribeProducersRequest, describe_producers_response::ProducerState},
 };
-use storage::producer_state::ProducerEntry;
+use storage::{
+    inspection::{DerivedState, Rewrite},
+    producer_state::ProducerEntry,
+};
 
 impl AppendModel {
     pub(super) fn judge_description(&self, ledger: &Ledger, served: &ServedRequest) -> Result<(), String> {
@@ -45,6 +56,60 @@ impl AppendModel {
             judge_retained(&view, entry).map_err(|what| explain(&what, *id, &view))?;
         }
         Ok(())
+    }
+
+    pub(super) fn judge_rewritten(
+        &self,
+        ledger: &Ledger,
+        now: SimTime,
+        replica: ReplicaId,
+        state: &DerivedState,
+        log: &DirectoryImage,
+    ) -> Result<(), String> {
+        let end = state.log_end_offset;
+        let first_snapshot = match state.after {
+            _ if is_damaged(ledger, replica) => return Ok(()),
+            Rewrite::Compaction | Rewrite::Deletion | Rewrite::IndexRepair => return Ok(()),
+            Rewrite::Roll | Rewrite::Seeding => end,
+            Rewrite::Opening | Rewrite::Truncation | Rewrite::Replacement => Offset::ZERO,
+        };
+        self.judge_state(ledger, now, replica, &state.producers).map_err(|what| format!("it {what}"))?;
+
+        for (offset, file) in with_extension(&log.files, "snapshot") {
+            if offset < first_snapshot || log.corrupted.contains(&file.name) {
+                continue;
+            }
+            // A power loss may have torn a snapshot, which the log then ignores too.
+            if let Ok(stored) = storage::ProducerState::decode_snapshot(&file.bytes, offset, WallMillis(0), i64::MAX) {
+                self.judge_state(ledger, now, replica, &stored)
+                    .map_err(|what| format!("its snapshot at {offset} {what}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares a producer state with the batches below its end offset.
+    fn judge_state(
+        &self,
+        ledger: &Ledger,
+        now: SimTime,
+        replica: ReplicaId,
+        state: &storage::ProducerState,
+    ) -> Result<(), String> {
+        let end = state.end_offset();
+        let mut ids: SortedSet<ProducerId> = self.histories.producer_ids(replica.1).collect();
+        ids.extend(state.iter().map(|(id, _)| id));
+        for id in ids {
+            let Some(view) = self.histories.view(ledger, replica, id) else { continue };
+            let view = view.of_state_at(end, now);
+            let entry = state.get(id);
+            judge_producer(&view, entry.map(|entry| as_described(&(id, *entry))).as_ref())
+                .and_then(|()| entry.map_or(Ok(()), |entry| judge_retained(&view, entry)))
+                .map_err(|what| explain(&what, id, &view))?;
+        }
+
+        let starts = state.iter().filter_map(|(_, entry)| entry.transaction_first_offset);
+        expect_one_of("last stable offset", state.last_stable_offset(end), &[starts.fold(end, Offset::min)])
     }
 
     fn judge_producers(&self, ledger: &Ledger, replica: ReplicaId, reported: &[ProducerState]) -> Result<(), String> {

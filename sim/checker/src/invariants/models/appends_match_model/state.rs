@@ -208,6 +208,12 @@ pub(super) struct ProducerPosition<'a> {
 }
 
 impl<'a> ProducerView<'a> {
+    /// Returns the view for a state that ends at `end`, and is inspected at `now`, which may be after the ledger's time.
+    pub fn of_state_at(self, end: Offset, now: SimTime) -> Self {
+        let expired_until_ms = self.expired_until_ms + whole_millis(now - self.ledger.now) as i64 + 1;
+        Self { end, expired_until_ms, ..self }
+    }
+
     /// Returns where the producer may stand. `None` means that the replica does not know it.
     pub fn positions(&self) -> Vec<Option<ProducerPosition<'a>>> {
         let mut positions = Vec::new();

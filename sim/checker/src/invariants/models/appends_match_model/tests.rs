@@ -1,6 +1,10 @@
 use super::INVARIANT;
 use crate::event::ClusterEvent;
 use crate::invariants::fixture::{Fixture, assert_violation, messages, orders, producer, set};
+use crate::{
+    event::Inspection,
+    invariants::fixture::files::{directory, synced},
+};
 use broker_events::ReplicaEvent;
 use bytes::Bytes;
 use metadata::record::ConfigResource;
@@ -21,6 +25,7 @@ use protocol::{
     transaction::TransactionResult,
 };
 use storage::event::{AppendOrigin, BatchKind, CleanedBatch, LogEvent, LogWrite};
+use storage::inspection::{DerivedState, Rewrite};
 
 const DAY_S: u64 = 86_400;
 
@@ -254,14 +259,36 @@ fn description_must_equal_log() {
     assert_violation(verdict(vec![state().with_current_txn_start_offset(6)]), "transaction start");
 }
 
+/// Returns the state after those batches of [`written`] that have these sequence numbers.
+fn replayed(sequences: std::ops::Range<i32>) -> storage::ProducerState {
+    let mut state = storage::ProducerState::new(Offset::ZERO);
+    for sequence in sequences {
+        let header = BatchHeader::parse(&batch(1, sequence)).unwrap();
+        state.apply(&BatchHeader { base_offset: Offset(sequence.into()), ..header }, None);
+    }
+    state
+}
+
+#[test]
+fn rewritten_state_and_each_snapshot_match_batches_below_them() {
+    let verdict = |producers, snapshot: storage::ProducerState| {
+        let state =
+            DerivedState { after: Rewrite::Opening, log_end_offset: Offset(7), segments: Vec::new(), producers };
+        let log = directory(&[synced("3.snapshot", snapshot.encode_snapshot())]);
+        written().inspect(1, &Inspection::RewrittenLog { in_use: Some(orders()), state, log }).verdict
+    };
+    assert_eq!(verdict(replayed(0..7), replayed(0..3)), Ok(()));
+    assert_violation(verdict(replayed(3..7), replayed(0..3)), "it has forgotten the batch at offset 2");
+    assert_violation(
+        verdict(replayed(0..7), replayed(0..4)),
+        "its snapshot at 3 has producer epoch 1 and last sequence 3",
+    );
+}
+
 #[test]
 fn new_leader_must_retain_last_five_batches() {
     let verdict = |first_replayed: i32| {
-        let mut state = storage::ProducerState::new(Offset::ZERO);
-        for sequence in first_replayed..7 {
-            let header = BatchHeader::parse(&batch(1, sequence)).unwrap();
-            state.apply(&BatchHeader { base_offset: Offset(sequence.into()), ..header }, None);
-        }
+        let state = replayed(first_replayed..7);
         let elected = ReplicaEvent::BecameLeader {
             partition: orders(),
             leader_epoch: LeaderEpoch(1),
