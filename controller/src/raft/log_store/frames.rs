@@ -70,6 +70,16 @@ pub fn scan(file: &[u8]) -> FrameScan<'_> {
     FrameScan { payloads, valid_bytes: at, end }
 }
 
+/// Returns the length of a file's prefix that its frames, up to the first invalid one, show to be synced.
+pub fn known_durable_bytes(mut file: &[u8]) -> usize {
+    let mut known = 0;
+    while let Some((durable, payload)) = parse_frame(file) {
+        known = known.max(durable as usize);
+        file = &file[HEADER_BYTES + payload.len()..];
+    }
+    known
+}
+
 /// Returns the payload and the total size of the frame at the start of `bytes`, if it is valid.
 pub fn first(bytes: &[u8]) -> Option<(&[u8], usize)> {
     parse_frame(bytes).map(|(_, payload)| (payload, HEADER_BYTES + payload.len()))

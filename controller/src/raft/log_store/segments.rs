@@ -167,6 +167,7 @@ impl SegmentDirectory {
                 );
                 file.truncate(valid_bytes as u64)?;
             }
+            self.rewrite_tail(*last, &file)?;
             file.sync().await?;
             self.sync().await?;
             let bytes = valid_bytes as u64;
@@ -177,6 +178,14 @@ impl SegmentDirectory {
         // Delete only after the check: if the gap is a lost segment, these files hold the only copy of their entries.
         self.remove(purged).await?;
         Ok(RecoveredLog { contents, active, sealed })
+    }
+
+    /// Writes the frames again that are not known to be synced. After a failed fsync of the previous process, the kernel
+    /// still serves them from its cache, but no later fsync writes them (Rebello et al., 2020).
+    fn rewrite_tail(&self, ordinal: u64, file: &File) -> io::Result<()> {
+        let bytes = self.disk.read(&self.file(ordinal))?;
+        let from = frames::known_durable_bytes(&bytes).min(bytes.len());
+        file.write_at(&bytes[from..], from as u64)
     }
 
     /// Durably records that a segment exists. Called before any write to it is acknowledged, because the other segments

@@ -281,6 +281,23 @@ fn log_rejects_writes_after_failed_sync() {
 }
 
 #[test]
+fn entry_of_failed_sync_is_durable_once_log_has_reopened() {
+    run(1, || async {
+        let disk = disk::SimDisk::new(1);
+        let mut log = open(&disk).await.unwrap();
+        disk.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
+        assert!(append(&mut log, vec![entry(1, 0)]).await.is_err());
+        disk.set_faults(DiskFaults::default());
+        drop(log);
+
+        append(&mut open(&disk).await.unwrap(), vec![entry(1, 1)]).await.unwrap();
+        disk.power_loss();
+        let last = open(&disk).await.unwrap().get_log_state().await.unwrap().last_log_id;
+        assert_eq!(last, Some(log_id(1, 1)));
+    });
+}
+
+#[test]
 fn open_fails_when_synced_data_is_corrupt() {
     run(1, || async {
         for (key, file, position) in [(1, 0, 100), (2, 1, 300), (3, -1, 40)] {
