@@ -257,6 +257,12 @@ impl Durability {
         state.aux_files.push(AuxFile { number: state.aux_registered, min_end_offset, file });
     }
 
+    /// Whether an index or a producer snapshot below the recovery point is waiting for a flush.
+    pub fn has_aux_files_below_recovery_point(&self) -> bool {
+        let state = self.state.lock();
+        state.aux_files.iter().any(|aux| Offset::ZERO < aux.min_end_offset && aux.min_end_offset < state.recovery_point)
+    }
+
     /// Drops the auxiliary files that a log ending at `end` does not need.
     pub fn drop_aux_files_above(&self, end: Offset) {
         self.state.lock().aux_files.retain(|aux| aux.min_end_offset <= end);

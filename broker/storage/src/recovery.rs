@@ -27,7 +27,7 @@ pub(crate) use producers::{load_producers, read_snapshot};
 use crate::{
     config::LogConfig,
     directory::StrayKind,
-    durability::Durability,
+    durability::{Durability, SyncPlan},
     error::LogError,
     event::LogEvent,
     leader_epochs::LeaderEpochs,
@@ -171,6 +171,10 @@ pub(crate) async fn open(
     {
         remove_if_present(disk, &index)?;
         disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
+    }
+    // After another crash, the next recovery would trust the files that this one has rebuilt below the recovery point.
+    if log.durability.has_aux_files_below_recovery_point() {
+        log.durability.task(SyncPlan { aux_files: true, dir: true, ..SyncPlan::default() }).await?;
     }
     if has_lost_start {
         // A log without batches has no leader epochs, and needs the file too.

@@ -391,6 +391,24 @@ fn recovery_rebuilds_indexes_of_segment_that_ends_at_recovery_point() {
 }
 
 #[test]
+fn index_that_recovery_rebuilds_below_recovery_point_is_durable_at_once() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, tiny_config()).await;
+        for _ in 0..2 {
+            leader_append(&mut log, plain_batch(2, 0), 0).expect("disk is healthy");
+            assert!(log.roll(NOW).expect("disk is healthy"));
+        }
+        close(log).await;
+        let index = format!("{DIRECTORY}/{:020}.timeindex", 0);
+        let written = device.written(&index);
+        disk.remove_file(&index).expect("disk is healthy");
+
+        drop(open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("log should open"));
+        assert_eq!(device.durable(&index), written);
+    });
+}
+
+#[test]
 fn recovery_deletes_no_segment_for_snapshot_that_is_not_synced() {
     for seed in 0..20 {
         simulated(seed, |disk, device| async move {

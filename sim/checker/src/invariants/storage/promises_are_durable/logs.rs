@@ -1,7 +1,7 @@
 //! Pure. The promises that a broker makes about one log. Each function whose name starts with `require` returns what is lacking.
 
 use super::super::log_files::{
-    INDEXES, has_corrupted, is_segment_corrupted, is_segment_file, name_of, parse_name, stored_batches, with_extension,
+    INDEXES, has_corrupted, is_segment_file, name_of, parse_name, stored_batches, with_extension,
 };
 use super::{entry_of, parse_checkpoint, require, require_if_present};
 use crate::event::{DirectoryImage, LogAction};
@@ -45,6 +45,12 @@ fn describe(action: &LogAction) -> String {
     }
 }
 
+/// Returns whether the file is derived from the segments of a log with injected damage. Log recovery then writes such files
+/// again below the recovery point. If it is killed before it has synced them, the next process cannot know.
+fn is_exempt(log: &DirectoryImage, name: &str) -> bool {
+    !log.corrupted.is_empty() && !name.ends_with(".log")
+}
+
 fn require_path(log: &DirectoryImage) -> Result<(), String> {
     if log.is_path_durable { Ok(()) } else { Err("the name of that directory is not synced".to_owned()) }
 }
@@ -52,7 +58,7 @@ fn require_path(log: &DirectoryImage) -> Result<(), String> {
 /// Requires that a power loss changes none of the files that an opened log reads.
 pub(super) fn require_all(log: &DirectoryImage) -> Result<(), String> {
     require_if_present(log, &[EPOCHS, TOPIC_ID])?;
-    for file in log.files.iter().filter(|file| is_segment_file(&file.name)) {
+    for file in log.files.iter().filter(|file| is_segment_file(&file.name) && !is_exempt(log, &file.name)) {
         require(log, &file.name)?;
     }
     require_removed_above(log, Offset::UNKNOWN)
@@ -117,13 +123,10 @@ fn require_flushed(log: &DirectoryImage, epochs: &[EpochEntry], point: Offset) -
     // The log may have rolled at the recovery point since the flush began.
     let segments = with_extension(log.durable_files(), "log");
     let last_base = segments.iter().map(|(base, _)| *base).rfind(|base| *base < point).unwrap_or(Offset::ZERO);
-    for file in log.durable_files().iter().filter(|file| !file.is_synced()) {
+    for file in log.durable_files().iter().filter(|file| !file.is_synced() && !is_exempt(log, &file.name)) {
         let is_trusted = match parse_name(&file.name) {
-            // Log recovery writes a corrupt snapshot again, wherever it is, and may crash before the next flush.
-            Some((offset, "snapshot")) => offset < point && !has_corrupted(log, &["snapshot"]),
-            Some((base, extension)) => {
-                base < last_base && INDEXES.contains(&extension) && !is_segment_corrupted(log, base)
-            }
+            Some((offset, "snapshot")) => offset < point,
+            Some((base, extension)) => base < last_base && INDEXES.contains(&extension),
             None => false,
         };
         if is_trusted {
