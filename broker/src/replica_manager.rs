@@ -178,7 +178,7 @@ struct Moves {
     swapping: SortedMap<TopicPartition, Arc<moving::MoveProgress>>,
     in_progress: SortedMap<TopicPartition, moving::ReplicaMove>,
     /// The requested log directory of each replica that does not exist here yet.
-    preferred: SortedMap<TopicPartition, usize>,
+    preferred: SortedMap<(Arc<str>, PartitionIndex), usize>,
     /// The moves that the last shutdown interrupted: topic, partition and target directory.
     interrupted: Vec<(String, PartitionIndex, usize)>,
 }

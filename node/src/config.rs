@@ -104,7 +104,7 @@ impl NodeConfig {
         cordon::validate(&properties.value(broker_keys::CORDONED_LOG_DIRS), &properties)
             .map_err(|error| invalid(cordon::KEY, &format!("is invalid: {error}")))?;
         let metadata_directory = non_empty(&properties, broker_keys::METADATA_LOG_DIR)
-            .map_or_else(|| log_directories[0].clone(), PathBuf::from);
+            .map_or_else(|| log_directories[0].clone(), |path| absolute(&path));
         let rack = non_empty(&properties, broker_keys::BROKER_RACK);
         Ok(Self {
             id,
@@ -197,11 +197,16 @@ impl NodeConfig {
 }
 
 fn log_directories(list: Option<&str>) -> Result<Vec<PathBuf>, NodeError> {
-    let directories: Vec<PathBuf> = split_list(list.unwrap_or("/tmp/kafka-logs")).map(PathBuf::from).collect();
+    let directories: Vec<PathBuf> = split_list(list.unwrap_or("/tmp/kafka-logs")).map(absolute).collect();
     if directories.is_empty() {
         return Err(invalid("log.dirs", "is empty: specify a directory, such as /var/lib/gregor"));
     }
     Ok(directories)
+}
+
+/// Clients see and name a log directory by its absolute path (KIP-113). Without a working directory, opening it fails anyway.
+fn absolute(path: &str) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.into())
 }
 
 fn invalid(key: &str, reason: &str) -> NodeError {

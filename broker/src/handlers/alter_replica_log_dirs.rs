@@ -6,7 +6,7 @@ use super::{
     context::{HandlerResult, RequestContext},
     locate::TopicRef,
 };
-use crate::partition::storage_error;
+use crate::partition::{Partition, storage_error};
 use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
@@ -33,15 +33,14 @@ pub(super) fn handle(
         for topic in &directory.topics {
             let topic_results = results.entry(topic.name.to_string()).or_default();
             for partition in &topic.partitions {
-                let started = authorized
-                    .and_then(|()| resolve(services, &topic.name, PartitionIndex(*partition)))
-                    .and_then(|tp| {
-                        if accepts_data_loss(&request) {
-                            accept_data_loss(services, tp)
-                        } else {
-                            services.partitions.move_replica(tp, &directory.path)
-                        }
-                    });
+                let index = PartitionIndex(*partition);
+                let started = authorized.and_then(|()| {
+                    if accepts_data_loss(&request) {
+                        accept_data_loss(services, &topic.name, index)
+                    } else {
+                        start_move(services, &topic.name, index, &directory.path)
+                    }
+                });
                 let code = started.err().unwrap_or(ErrorCode::None);
                 let result = AlterReplicaLogDirPartitionResult::default().with_partition_index(*partition);
                 topic_results.push(result.with_error_code(code.code()));
@@ -57,14 +56,25 @@ pub(super) fn handle(
     context.done(&response)
 }
 
-fn resolve(services: &Services, topic: &str, partition: PartitionIndex) -> Result<TopicPartition, ErrorCode> {
+/// Returns this broker's replica of a partition.
+fn find_replica(services: &Services, topic: &str, partition: PartitionIndex) -> Result<Arc<Partition>, ErrorCode> {
     let image = services.metadata.image();
     let topic = TopicRef::Name(topic).find(&image)?;
     topic.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    Ok(TopicPartition { topic_id: topic.id, partition })
+    services.partitions.get(TopicPartition { topic_id: topic.id, partition }).ok_or(ErrorCode::ReplicaNotAvailable)
 }
 
-fn accept_data_loss(services: &Services, tp: TopicPartition) -> Result<(), ErrorCode> {
-    let replica = services.partitions.get(tp).ok_or(ErrorCode::ReplicaNotAvailable)?;
+/// Without a replica the request fails, but the broker creates one that it gets later in that directory (KIP-113).
+fn start_move(services: &Services, topic: &str, partition: PartitionIndex, path: &str) -> Result<(), ErrorCode> {
+    let to = services.partitions.move_target(path)?;
+    let found = find_replica(services, topic, partition);
+    if found.is_err() {
+        services.partitions.prefer_directory(topic, partition, to);
+    }
+    services.partitions.move_replica(found?, to)
+}
+
+fn accept_data_loss(services: &Services, topic: &str, partition: PartitionIndex) -> Result<(), ErrorCode> {
+    let replica = find_replica(services, topic, partition)?;
     replica.lock_unless_stalled().map_err(storage_error)?.accept_data_loss()
 }

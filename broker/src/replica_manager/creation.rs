@@ -259,7 +259,7 @@ impl ReplicaManager {
         }
         // Check for an existing log that could not be opened or belongs to an earlier topic.
         let existing = self.find_log(name, |directory| is_new && Some(directory.id) != assigned).await;
-        let dir_index = existing.unwrap_or_else(|| self.choose_directory(tp, state));
+        let dir_index = existing.unwrap_or_else(|| self.choose_directory(tp, topic, state));
         if existing.is_none() && !self.claim_directory(tp, &self.directories[dir_index], creation).await {
             return Ok(None);
         }
@@ -399,13 +399,13 @@ impl ReplicaManager {
     /// Otherwise returns the one with the fewest replicas (KIP-858), and a stalled one only if all are.
     /// A cordoned directory is used only if all are: the replica is already assigned to this broker
     /// (`LogManager.nextLogDirs`).
-    fn choose_directory(&self, tp: TopicPartition, state: Option<&PartitionImage>) -> usize {
+    fn choose_directory(&self, tp: TopicPartition, topic: &Arc<str>, state: Option<&PartitionImage>) -> usize {
         let count = self.directories.len();
         let mut candidates: Vec<usize> =
             (0..count).filter(|dir_index| !self.directories[*dir_index].has_failed()).collect();
         narrow(&mut candidates, &|dir_index| !self.is_cordoned(&self.directories[dir_index].disk));
 
-        let requested = self.moves.lock().preferred.remove(&tp);
+        let requested = self.moves.lock().preferred.remove(&(topic.clone(), tp.partition));
         if let Some(requested) = requested
             && candidates.contains(&requested)
         {

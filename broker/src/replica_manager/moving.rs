@@ -127,15 +127,12 @@ impl Drop for ReplicaMove {
 }
 
 impl ReplicaManager {
-    /// Moves a replica to the log directory at `path` (`ReplicaManager.alterReplicaLogDirs`). If the replica is already
-    /// there, any ongoing move is cancelled. If the replica does not exist on this broker yet, it will be created
-    /// there.
+    /// Returns the index of the log directory at `path`, as the target of a move (`ReplicaManager.alterReplicaLogDirs`).
     ///
     /// # Errors
-    /// `LOG_DIR_NOT_FOUND` for an unknown path, `KAFKA_STORAGE_ERROR` if either directory has failed,
-    /// `INVALID_REPLICA_ASSIGNMENT` if the target is cordoned, `REPLICA_NOT_AVAILABLE` if the replica does not exist on
-    /// this broker yet.
-    pub fn move_replica(self: &Arc<Self>, tp: TopicPartition, path: &str) -> Result<(), ErrorCode> {
+    /// `LOG_DIR_NOT_FOUND` for an unknown path, `KAFKA_STORAGE_ERROR` if the directory has failed,
+    /// `INVALID_REPLICA_ASSIGNMENT` if it is cordoned.
+    pub fn move_target(&self, path: &str) -> Result<usize, ErrorCode> {
         let to = self.directories.iter().position(|directory| directory.disk.root() == path);
         let to = to.ok_or(ErrorCode::LogDirNotFound)?;
         if self.directories[to].has_failed() {
@@ -144,10 +141,19 @@ impl ReplicaManager {
         if self.is_cordoned(&self.directories[to].disk) {
             return Err(ErrorCode::InvalidReplicaAssignment);
         }
-        let Some(partition) = self.get(tp) else {
-            self.moves.lock().preferred.insert(tp, to);
-            return Err(ErrorCode::ReplicaNotAvailable);
-        };
+        Ok(to)
+    }
+
+    /// Notes the log directory in which to create a replica that this broker does not have. Its topic need not exist yet.
+    pub fn prefer_directory(&self, topic: &str, partition: PartitionIndex, to: usize) {
+        self.moves.lock().preferred.insert((topic.into(), partition), to);
+    }
+
+    /// Moves a replica to a [`Self::move_target`]. If the replica is already there, any ongoing move is cancelled.
+    ///
+    /// # Errors
+    /// `KAFKA_STORAGE_ERROR` if its directory has failed.
+    pub fn move_replica(self: &Arc<Self>, partition: Arc<Partition>, to: usize) -> Result<(), ErrorCode> {
         if partition.lock_unless_stalled().map_err(storage_error)?.is_offline() {
             return Err(ErrorCode::KafkaStorageError);
         }

@@ -1,4 +1,4 @@
-//! Pure. `cordoned.log.dirs`: the log directories of a broker that receive no new replicas (KIP-1066).
+//! `cordoned.log.dirs`: the log directories of a broker that receive no new replicas (KIP-1066).
 //!
 //! Only the broker knows the paths of its directories, so it reports their ids in its heartbeats. The controller stores
 //! them in the broker's registration, and places replicas elsewhere.
@@ -7,7 +7,7 @@ use super::effective::{ConfigLayers, broker_value};
 use super::values::{ConfigError, parse_list};
 use super::{Properties, broker_keys};
 use crate::image::Image;
-use std::path::Path;
+use std::path::absolute;
 
 /// The name of the broker key.
 pub const KEY: &str = broker_keys::CORDONED_LOG_DIRS.name();
@@ -22,9 +22,10 @@ pub fn value(image: &Image, properties: &Properties) -> String {
     broker_value(&layers, broker_keys::CORDONED_LOG_DIRS)
 }
 
-/// Returns whether a value of the key cordons the directory at `path`.
+/// Returns whether a value of the key cordons the directory at `path`. A relative path starts in the working directory.
 pub fn includes(value: &str, path: &str) -> bool {
-    parse_list(value).any(|entry| entry == ALL || Path::new(entry) == Path::new(path))
+    let resolve = |path: &str| absolute(path).unwrap_or_else(|_| path.into());
+    parse_list(value).any(|entry| entry == ALL || resolve(entry) == resolve(path))
 }
 
 /// Validates a value for the broker that `properties` belongs to (`KafkaConfig.validateCordonedLogDirs`).
@@ -57,5 +58,6 @@ mod tests {
             assert_eq!(validate(value, &properties).is_ok(), is_valid, "{value}");
         }
         assert_eq!(["", "*", "/a/", "/ab"].map(|value| includes(value, "/a")), [false, true, true, false]);
+        assert!(includes("./data", &absolute("data").unwrap().to_string_lossy()));
     }
 }

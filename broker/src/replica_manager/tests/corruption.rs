@@ -273,8 +273,7 @@ async fn unopenable(others: Vec<simulated::SimDisk>) -> Fixture {
 fn unopenable_log_is_not_replaced_by_empty_log_in_another_directory() {
     run(|| async {
         let fixture = unopenable(vec![simulated::SimDisk::new(2)]).await;
-        let other = fixture.partitions().describe_directories()[1].disk.root();
-        assert_eq!(fixture.partitions().move_replica(tp(1), &other), Err(ErrorCode::ReplicaNotAvailable));
+        fixture.partitions().prefer_directory("orders", PartitionIndex(0), 1);
         time::sleep(Duration::from_secs(15)).await;
         assert!(fixture.partitions().get(tp(1)).is_none());
     });

@@ -114,7 +114,7 @@ fn log_is_not_created_while_metadata_assigns_another_directory() {
         broker.other_disks = vec![simulated::SimDisk::new(2)];
         broker.start().await;
         broker.register();
-        broker.partitions().moves.lock().preferred.insert(tp(1), 1);
+        broker.partitions().prefer_directory("orders", PartitionIndex(0), 1);
         let TopicPartition { topic_id, partition } = tp(1);
         let directory = broker.partitions().directories[0].id;
         broker.create_topic(1, 1);

@@ -167,15 +167,15 @@ fn topic_deletion_during_move_removes_both_logs() {
 }
 
 #[test]
-fn move_fails_for_unknown_directory_unknown_replica_or_offline_directory() {
+fn move_fails_for_unknown_or_offline_directory() {
     run(|| async {
         let (fixture, _) = two_directories().await;
         let partitions = fixture.partitions();
-        assert_eq!(partitions.move_replica(tp(1), "nowhere"), Err(ErrorCode::LogDirNotFound));
+        assert_eq!(partitions.move_target("nowhere"), Err(ErrorCode::LogDirNotFound));
         let target = partitions.directories[1].disk.root();
-        assert_eq!(partitions.move_replica(tp(9), &target), Err(ErrorCode::ReplicaNotAvailable));
+        assert_eq!(partitions.move_target(&target), Ok(1));
         partitions.fail_directory(1);
-        assert_eq!(partitions.move_replica(tp(1), &target), Err(ErrorCode::KafkaStorageError));
+        assert_eq!(partitions.move_target(&target), Err(ErrorCode::KafkaStorageError));
     });
 }
 
