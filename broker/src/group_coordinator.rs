@@ -30,6 +30,7 @@ use groups::{
     share::ShareMembershipConfig,
     streams::StreamsMembershipConfig,
 };
+use metadata::config::group::assignor_name;
 use metadata::{
     config::{Properties, broker_keys, share::ShareGroupConfig, streams::StreamsGroupConfig},
     delta::MetadataChanges,
@@ -66,8 +67,9 @@ impl CoordinatorConfig {
         let groups = GroupCoordinatorConfig {
             classic: classic::ClassicGroupConfig {
                 initial_rebalance_delay_ms: properties.wire_millis(broker_keys::GROUP_INITIAL_REBALANCE_DELAY_MS),
-                min_session_timeout_ms: properties.wire_millis(broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS),
-                max_session_timeout_ms: properties.wire_millis(broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS),
+                // No timer can run for a negative time.
+                min_session_timeout_ms: properties.value(broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS).max(0),
+                max_session_timeout_ms: properties.value(broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS),
                 max_size: properties.value(broker_keys::GROUP_MAX_SIZE),
                 record_bytes_max: record_bytes_max(properties),
                 ..classic::ClassicGroupConfig::default()
@@ -130,7 +132,7 @@ fn consumer_groups(properties: &Properties) -> ConsumerGroupConfig {
         heartbeat_interval: properties.value(broker_keys::GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS),
         assignment_interval: properties.value(broker_keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
         size_max: properties.value(broker_keys::GROUP_CONSUMER_MAX_SIZE),
-        assignors: assignors.iter().filter_map(|name| Assignor::from_name(name)).collect(),
+        assignors: assignors.iter().filter_map(|entry| Assignor::from_name(&assignor_name(entry))).collect(),
         regex_refresh_interval: properties.value(broker_keys::GROUP_CONSUMER_REGEX_REFRESH_INTERVAL_MS),
         record_bytes_max: record_bytes_max(properties),
     }

@@ -9,6 +9,7 @@ use crate::{
 };
 use client::consumer::GroupProtocol;
 use metadata::config::broker_keys;
+use metadata::config::group::assignor_name;
 use protocol::compression::Compression;
 
 const ASSIGNORS: &str = "partition.assignment.strategy";
@@ -188,10 +189,10 @@ impl Workload {
 
         match self.group_protocol(scenario) {
             GroupProtocol::Classic(classic) => {
-                let least = cluster.value_on(broker, broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS).as_millis();
-                let most = cluster.value_on(broker, broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS).as_millis();
+                let least = cluster.value_on(broker, broker_keys::GROUP_MIN_SESSION_TIMEOUT_MS);
+                let most = cluster.value_on(broker, broker_keys::GROUP_MAX_SESSION_TIMEOUT_MS);
                 let session = classic.session_timeout.as_millis();
-                if !(least..=most).contains(&session) {
+                if !i32::try_from(session).is_ok_and(|session| (least..=most).contains(&session)) {
                     let message = format!(
                         "broker {broker} allows a session.timeout.ms from {least} to {most}, and not {session}: change \
                          it, or group.min.session.timeout.ms or group.max.session.timeout.ms"
@@ -208,7 +209,7 @@ impl Workload {
                 }
                 let key = broker_keys::GROUP_CONSUMER_ASSIGNORS;
                 if let Some(assignor) = consumer.remote_assignor
-                    && !cluster.value_on(broker, key).iter().any(|offered| **offered == *assignor)
+                    && !cluster.value_on(broker, key).iter().any(|offered| assignor_name(offered) == *assignor)
                 {
                     let message =
                         format!("{key} of broker {broker} lacks '{assignor}': add it, or remove group.remote.assignor");

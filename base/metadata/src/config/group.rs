@@ -135,6 +135,12 @@ fn check_auto_offset_reset(value: &str) -> Result<(), ConfigError> {
     Err(ConfigError::Invalid { key: key.to_string(), value: value.to_owned(), reason })
 }
 
+/// Returns the name by which members select an entry of `group.consumer.assignors`, which may be a class of Kafka's.
+pub fn assignor_name(entry: &str) -> String {
+    let class = entry.rsplit_once('.').map_or(entry, |(_, class)| class);
+    class.trim_end_matches("Assignor").to_lowercase()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -202,6 +202,13 @@ const KAFKA_DEFAULTS: &[(&str, &str)] = &[
 
 /// The valid values of `compression.type` (`BrokerCompressionType`).
 const COMPRESSION: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
+/// The valid entries of `group.consumer.assignors`: each assignor by its name, and by its class in Kafka.
+const CONSUMER_ASSIGNORS: &[&str] = &[
+    "uniform",
+    "range",
+    "org.apache.kafka.coordinator.group.assignor.UniformAssignor",
+    "org.apache.kafka.coordinator.group.assignor.RangeAssignor",
+];
 /// The valid values of `message.timestamp.type`.
 const TIMESTAMP: &[&str] = &["CreateTime", "LogAppendTime"];
 

@@ -3,10 +3,13 @@
 //! Names, types and defaults are those of the `ConfigDef` of Apache Kafka 4.1.0, except that
 //! `broker.heartbeat.interval.ms`, `broker.session.timeout.ms` and `controller.quorum.election.timeout.ms` have lower
 //! defaults. Bounds are Kafka's (`ServerConfigs`, `SocketServerConfigs`, `LogConfig`, `ReplicationConfigs`,
-//! `GroupCoordinatorConfig`, `TransactionLogConfig`) or follow from the key's description. Kafka's additional limits on
+//! `GroupCoordinatorConfig`, `TransactionLogConfig`) or, where Kafka has none, exclude only what gregor
+//! cannot honour, such as a negative timeout. Kafka's additional limits on
 //! new values are in `config::limits`.
 
-use super::{COMPRESSION, ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, TIMESTAMP, keys};
+use super::{
+    COMPRESSION, CONSUMER_ASSIGNORS, ConfigKey, ConfigType::*, ConfigValidator::*, KeyTreatment, TIMESTAMP, keys,
+};
 use std::time::Duration;
 
 keys! { KEYS in BrokerScope
@@ -153,7 +156,7 @@ keys! { KEYS in BrokerScope
         Int, Some("1000"), AtLeast(0),
         "The minimum time between two assignments of a consumer group (KIP-1263).";
     public honoured "group.consumer.assignors" as GROUP_CONSUMER_ASSIGNORS: Vec<String>,
-        List, Some("uniform,range"), EachOf(&["uniform", "range"]),
+        List, Some("uniform,range"), EachOf(CONSUMER_ASSIGNORS),
         "The server-side assignors available to consumer groups (KIP-848). The first is the default.";
     public honoured "group.consumer.heartbeat.interval.ms" as GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS: Duration,
         Int, Some("5000"), AtLeast(1),
@@ -195,13 +198,13 @@ keys! { KEYS in BrokerScope
     public honoured "group.initial.rebalance.delay.ms" as GROUP_INITIAL_REBALANCE_DELAY_MS: Duration,
         Int, Some("3000"), AtLeast(0),
         "The time that the coordinator waits for more members to join a new group before the first rebalance.";
-    public honoured "group.max.session.timeout.ms" as GROUP_MAX_SESSION_TIMEOUT_MS: Duration,
-        Int, Some("1800000"), AtLeast(1),
+    public honoured "group.max.session.timeout.ms" as GROUP_MAX_SESSION_TIMEOUT_MS: i32,
+        Int, Some("1800000"), Any,
         "The maximum session timeout that a group member may request.";
     public honoured "group.max.size" as GROUP_MAX_SIZE: usize,
         Int, Some("2147483647"), AtLeast(1), "The maximum number of members in a group.";
-    public honoured "group.min.session.timeout.ms" as GROUP_MIN_SESSION_TIMEOUT_MS: Duration,
-        Int, Some("6000"), AtLeast(1),
+    public honoured "group.min.session.timeout.ms" as GROUP_MIN_SESSION_TIMEOUT_MS: i32,
+        Int, Some("6000"), Any,
         "The minimum session timeout that a group member may request.";
     public honoured "inter.broker.listener.name" as INTER_BROKER_LISTENER_NAME: String,
         Text, None, Any, "The name of the listener for communication between brokers.";
@@ -291,12 +294,12 @@ keys! { KEYS in BrokerScope
         Long, Some("300000"), AtLeast(1),
         "The interval at which logs are checked for segments that are eligible for deletion.";
     public honoured "log.retention.hours" as LOG_RETENTION_HOURS: i64,
-        Int, Some("168"), AtLeast(-1),
+        Int, Some("168"), Any,
         "The log retention time in hours, used if neither log.retention.ms nor log.retention.minutes is set.";
     public honoured "log.retention.minutes" as LOG_RETENTION_MINUTES: Option<i64>,
-        Int, None, AtLeast(-1), "The log retention time in minutes, used if log.retention.ms is not set.";
+        Int, None, Any, "The log retention time in minutes, used if log.retention.ms is not set.";
     public honoured "log.retention.ms" as LOG_RETENTION_MS: Option<i64>,
-        Long, None, AtLeast(-1), "The time for which records are retained; -1 means no limit.";
+        Long, None, Any, "The time for which records are retained; a negative one means no limit.";
     public honoured "log.roll.hours", Int, Some("168"), AtLeast(1), "The maximum age of the active segment in hours, used if log.roll.ms is not set.";
     public mapped "log.roll.jitter.hours", Int, Some("0"), AtLeast(0),
         "Has no effect: segments roll without jitter.";
@@ -420,7 +423,7 @@ keys! { KEYS in BrokerScope
         Int, Some("1048576"), AtLeast(0),
         "The maximum number of bytes per partition that a follower requests.";
     public honoured "replica.fetch.min.bytes" as REPLICA_FETCH_MIN_BYTES: i32,
-        Int, Some("1"), AtLeast(1), "The minimum number of bytes that a follower's fetch waits for.";
+        Int, Some("1"), Any, "The minimum number of bytes that a follower's fetch waits for.";
     public honoured "replica.fetch.response.max.bytes" as REPLICA_FETCH_RESPONSE_MAX_BYTES: i32,
         Int, Some("10485760"), AtLeast(0),
         "The maximum number of bytes that a follower requests for an entire fetch response.";
@@ -451,11 +454,11 @@ keys! { KEYS in BrokerScope
         "The security protocol for communication between brokers, if inter.broker.listener.name is not set.";
     public mapped "socket.listen.backlog.size", Int, Some("50"), AtLeast(1),
         "Has no effect: the operating system determines the listen backlog.";
-    public mapped "socket.receive.buffer.bytes", Int, Some("102400"), AtLeast(-1),
+    public mapped "socket.receive.buffer.bytes", Int, Some("102400"), Any,
         "Has no effect: the operating system sizes socket buffers.";
     public honoured "socket.request.max.bytes" as SOCKET_REQUEST_MAX_BYTES: usize,
         Int, Some("104857600"), AtLeast(1), "The maximum size of a request.";
-    public mapped "socket.send.buffer.bytes", Int, Some("102400"), AtLeast(-1),
+    public mapped "socket.send.buffer.bytes", Int, Some("102400"), Any,
         "Has no effect: the operating system sizes socket buffers.";
     public mapped "telemetry.max.bytes", Int, Some("1048576"), AtLeast(1),
         "Has no effect: client metrics are not collected.";

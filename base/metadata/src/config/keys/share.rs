@@ -16,7 +16,7 @@ keys! { KEYS in BrokerScope
         Int, Some("1000"), AtLeast(0),
         "The minimum time between two assignments of a share group.";
     public mapped "group.share.assignors" as GROUP_SHARE_ASSIGNORS: Vec<String>,
-        List, Some("simple"), EachOf(&["simple"]),
+        List, Some("simple"), EachOf(&["simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"]),
         "Has no effect: share groups have only the assignor simple.";
     public honoured "group.share.delivery.count.limit" as GROUP_SHARE_DELIVERY_COUNT_LIMIT: u64,
         Int, Some("5"), Between(2, 10),
