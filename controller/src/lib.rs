@@ -36,11 +36,13 @@ use raft::{QuorumConfig, Raft};
 use runtime::{
     disk::{DirectoryLock, Disk},
     net::Listener,
-    sync::{Lock, Shutdown, ShutdownTrigger, shutdown},
+    sync::{Lock, LockRank, Shutdown, ShutdownTrigger, shutdown},
     task::{self, JoinHandle},
 };
 use security::{ListenerPeers, ListenerSecurity, SecurityConfigError};
-use server::{ActiveController, BrokerProber, ChangeCounts, ChangeLog, ControllerApis, ControllerHandle};
+use server::{
+    ActiveController, BrokerFetches, BrokerProber, ChangeCounts, ChangeLog, ControllerApis, ControllerHandle,
+};
 use socket_server::{
     authorizer::{Authorizer, Principal},
     metrics::ServerMetrics,
@@ -306,6 +308,7 @@ fn new_apis(
         controller: decisions.clone(),
         authorizer: Arc::new(Authorizer::new(&config.properties)),
         quotas: QuotaManager::new(&config.properties),
+        broker_fetches: Lock::new(LockRank::Innermost, BrokerFetches::default()),
         metrics: Arc::default(),
         request_timeout: config.request_timeout,
         properties: config.properties.clone(),

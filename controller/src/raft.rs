@@ -72,7 +72,7 @@ use types::{ApplyResult, EncodedBytes, MetadataBatch, RaftTypes, Snapshot};
 use voter::{LocalVoter, LoggedVoters};
 
 pub use configuration::{DynamicQuorumConfig, QuorumConfig, QuorumOptions};
-pub use description::MemberState;
+pub use description::{MemberState, QuorumState};
 pub use identity::IDENTITY_FILE;
 pub use leadership::{Leadership, LeadershipWatch};
 pub use log_store::LogOpenError;

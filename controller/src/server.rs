@@ -18,7 +18,7 @@ mod probe;
 
 pub(crate) use change_log::{ChangeCounts, ChangeLog};
 pub(crate) use decisions::{ActiveController, ControllerHandle};
-pub(crate) use handlers::ControllerApis;
+pub(crate) use handlers::{BrokerFetches, ControllerApis};
 pub(crate) use probe::BrokerProber;
 
 use futures_util::future::BoxFuture;

@@ -122,9 +122,10 @@ class Deployment:
         assert result.returncode == 0, result.stderr
 
     def members(self, **options):
-        """Returns the row of each voter and observer; none while no controller responds."""
+        """Returns the row of each controller; none while no controller responds. A broker's row has no address."""
         result = self.quorum("describe", **options)
-        return {row["node"]: row for row in json.loads(result.stdout)} if result.returncode == 0 else {}
+        rows = json.loads(result.stdout) if result.returncode == 0 else []
+        return {row["node"]: row for row in rows if row["address"]}
 
     def voters(self, **options):
         return sorted(node for node, row in self.members(**options).items() if row["role"] != "observer")

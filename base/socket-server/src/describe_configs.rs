@@ -1,9 +1,10 @@
-//! DescribeConfigs (32): the configuration of a topic, this node, a group or a client metrics subscription, with the
+//! DescribeConfigs (32): the configuration of a topic, this node, its loggers, a group or a client metrics subscription, with the
 //! source and the synonyms of each entry.
 
 use crate::{
     authorizer::{AclOperation, Resource},
     context::{RequestContext, ResponseAction},
+    log_levels,
 };
 use collections::SortedSet;
 use metadata::{
@@ -145,8 +146,7 @@ fn entries(
             Ok(describe::broker(image, properties, Some(node_id)))
         }
         BROKER_LOGGER if name.is_empty() => Err((ErrorCode::InvalidRequest, "Broker id must not be empty".to_owned())),
-        // Log levels are fixed at startup and cannot be altered, so no logger is listed.
-        BROKER_LOGGER => is_this_broker(node.id, name, "").map(|()| Vec::new()),
+        BROKER_LOGGER => is_this_broker(node.id, name, "").map(|()| log_levels::describe()),
         CLIENT_METRICS if name.is_empty() => {
             Err((ErrorCode::InvalidRequest, "Client metrics subscription name must not be empty".to_owned()))
         }
@@ -161,7 +161,7 @@ fn canonical(entries: Vec<DescribedConfig>) -> Vec<DescribedConfig> {
     entries.into_iter().map(DescribedConfig::with_canonical_value).collect()
 }
 
-fn is_this_broker(node_id: BrokerId, name: &str, or: &str) -> Result<(), (ErrorCode, String)> {
+pub(crate) fn is_this_broker(node_id: BrokerId, name: &str, or: &str) -> Result<(), (ErrorCode, String)> {
     let message = match name.parse::<i32>() {
         Ok(id) if BrokerId(id) == node_id => return Ok(()),
         Ok(_) => format!("Unexpected broker id, expected {node_id}{or} but received {name}"),

@@ -12,6 +12,7 @@ pub mod describe_acls;
 pub mod describe_configs;
 pub mod event;
 pub mod exposition;
+pub mod log_levels;
 pub mod metrics;
 pub mod node_security;
 pub mod quotas;

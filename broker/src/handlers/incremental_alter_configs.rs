@@ -1,5 +1,5 @@
 //! IncrementalAlterConfigs (44): forwarded to the active controller. A resource that identifies another broker is
-//! rejected locally.
+//! rejected locally, and the broker changes its log levels itself.
 
 use super::{
     config_validation,
@@ -15,6 +15,7 @@ use protocol::{
         incremental_alter_configs_response::AlterConfigsResourceResponse,
     },
 };
+use socket_server::log_levels;
 
 /// `AlterConfigOp.OpType.DELETE` and `SUBTRACT`, which bring no new value.
 const REMOVALS: [i8; 2] = [1, 3];
@@ -38,11 +39,16 @@ impl ForwardedRequest for IncrementalAlterConfigsRequest {
 
         let (valid, mut results) =
             config_validation::split(node_id, own_rejection, &self.resources, resource_key, error_result);
+        let (of_loggers, valid): (Vec<_>, Vec<_>) = valid.into_iter().partition(log_levels::is_about_loggers);
+
+        let alter = |resource| log_levels::alter(node_id, &forwarder.context, resource, self.validate_only);
+        let mut responses: Vec<_> = of_loggers.iter().map(alter).collect();
         if !valid.is_empty() {
             let request = Self::default().with_resources(valid).with_validate_only(self.validate_only);
-            let responses = forwarder.send(&request).await.responses;
-            config_validation::merge(&mut results, self.resources.iter().map(resource_key), responses, result_key);
+            responses.extend(forwarder.send(&request).await.responses);
         }
+
+        config_validation::merge(&mut results, self.resources.iter().map(resource_key), responses, result_key);
         IncrementalAlterConfigsResponse::default().with_responses(results.into_iter().flatten().collect())
     }
 

@@ -251,6 +251,8 @@ pub enum ConfigResource {
     Topic(String),
     /// A broker; `None` is the cluster-wide default for all brokers.
     Broker(Option<BrokerId>),
+    /// The log levels of a broker (KIP-412).
+    BrokerLoggers(BrokerId),
     /// A group, by its id (KIP-848).
     Group(String),
     /// A client metrics subscription, by name (KIP-714).
@@ -260,6 +262,7 @@ pub enum ConfigResource {
 /// Resource types on the wire (`ConfigResource.Type`).
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const BROKER_LOGGER: i8 = 8;
 pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 
@@ -269,6 +272,7 @@ impl ConfigResource {
         match self {
             Self::Topic(_) | Self::Group(_) | Self::ClientMetrics(_) => None,
             Self::Broker(broker) => *broker,
+            Self::BrokerLoggers(broker) => Some(*broker),
         }
     }
 
@@ -279,6 +283,7 @@ impl ConfigResource {
             Self::Group(name) => (GROUP, name.clone()),
             Self::ClientMetrics(name) => (CLIENT_METRICS, name.clone()),
             Self::Broker(broker) => (BROKER, broker.map(|broker| broker.to_string()).unwrap_or_default()),
+            Self::BrokerLoggers(broker) => (BROKER_LOGGER, broker.to_string()),
         }
     }
 
@@ -312,6 +317,7 @@ impl ConfigResource {
             CLIENT_METRICS => Some(Self::ClientMetrics(name.to_owned())),
             BROKER if name.is_empty() => Some(Self::Broker(None)),
             BROKER => Some(Self::Broker(Some(BrokerId(name.parse().ok()?)))),
+            BROKER_LOGGER => Some(Self::BrokerLoggers(BrokerId(name.parse().ok()?))),
             _ => None,
         }
     }
@@ -424,6 +430,7 @@ mod tests {
             ConfigResource::Topic("orders".to_owned()),
             ConfigResource::Group("g".to_owned()),
             ConfigResource::ClientMetrics("m".to_owned()),
+            ConfigResource::BrokerLoggers(BrokerId(3)),
             ConfigResource::Broker(None),
             ConfigResource::Broker(Some(BrokerId(3))),
         ];

@@ -43,6 +43,15 @@ const RECORD_OVERHEAD_BYTES: usize = 16;
 /// The config that determines when the ELR is maintained.
 const MIN_INSYNC_REPLICAS: &str = broker_keys::MIN_INSYNC_REPLICAS.name();
 
+/// What the decision on a request depends on, besides the metadata.
+#[derive(Clone, Debug)]
+pub struct ConfigChangeContext {
+    /// Whether a broker has validated and forwarded the request.
+    pub is_forwarded: bool,
+    /// The controllers, which take configs like brokers although they do not register.
+    pub controller_ids: SortedSet<BrokerId>,
+}
+
 /// The operation on one config key (`AlterConfigOp.OpType`).
 enum ConfigOp<'a> {
     Set(&'a str),
@@ -74,7 +83,11 @@ enum InvalidOp {
 /// A resource fails with INVALID_REQUEST (42), INVALID_TOPIC_EXCEPTION (17), INVALID_CONFIG (40),
 /// UNKNOWN_TOPIC_OR_PARTITION (3), BROKER_ID_NOT_REGISTERED (102), UNSUPPORTED_VERSION (35), or POLICY_VIOLATION (44)
 /// if its records would make the request's slice exceed [`SLICE_RECORD_BYTES_MAX`].
-pub(super) fn legacy_alter(draft: &mut MetadataDraft<'_>, request: &AlterConfigsRequest) -> AlterConfigsResponse {
+pub(super) fn legacy_alter(
+    draft: &mut MetadataDraft<'_>,
+    request: &AlterConfigsRequest,
+    context: &ConfigChangeContext,
+) -> AlterConfigsResponse {
     let requested: Vec<ResourceChanges<'_>> = request.resources.iter().map(parse_legacy).collect();
     let response = |requested: &ResourceChanges<'_>, code: ErrorCode, message: Option<StrBytes>| {
         alter_configs_response::AlterConfigsResourceResponse::default()
@@ -83,7 +96,7 @@ pub(super) fn legacy_alter(draft: &mut MetadataDraft<'_>, request: &AlterConfigs
             .with_error_code(code.code())
             .with_error_message(message)
     };
-    let responses = alter_all(draft, &requested, response);
+    let responses = alter_all(draft, &requested, context, response);
     draft.discard_if(request.validate_only);
     AlterConfigsResponse::default().with_responses(responses)
 }
@@ -93,6 +106,7 @@ pub(super) fn legacy_alter(draft: &mut MetadataDraft<'_>, request: &AlterConfigs
 pub(super) fn incremental_alter(
     draft: &mut MetadataDraft<'_>,
     request: &IncrementalAlterConfigsRequest,
+    context: &ConfigChangeContext,
 ) -> IncrementalAlterConfigsResponse {
     let requested: Vec<ResourceChanges<'_>> = request.resources.iter().map(parse_incremental).collect();
     let response = |requested: &ResourceChanges<'_>, code: ErrorCode, message: Option<StrBytes>| {
@@ -102,7 +116,7 @@ pub(super) fn incremental_alter(
             .with_error_code(code.code())
             .with_error_message(message)
     };
-    let responses = alter_all(draft, &requested, response);
+    let responses = alter_all(draft, &requested, context, response);
     draft.discard_if(request.validate_only);
     IncrementalAlterConfigsResponse::default().with_responses(responses)
 }
@@ -136,6 +150,7 @@ fn parse_incremental(resource: &incremental_alter_configs_request::AlterConfigsR
 fn alter_all<T>(
     draft: &mut MetadataDraft<'_>,
     requested: &[ResourceChanges<'_>],
+    context: &ConfigChangeContext,
     response: impl Fn(&ResourceChanges<'_>, ErrorCode, Option<StrBytes>) -> T,
 ) -> Vec<T> {
     let mut occurrences: SortedMap<_, usize> = SortedMap::new();
@@ -147,7 +162,7 @@ fn alter_all<T>(
         if is_duplicate {
             return Err((ErrorCode::InvalidRequest, "Each resource must appear at most once.".to_owned()));
         }
-        alter_one(draft, requested, &mut remaining_bytes)
+        alter_one(draft, requested, context, &mut remaining_bytes)
     };
     requested
         .iter()
@@ -168,6 +183,7 @@ fn resource_key<'a>(requested: &ResourceChanges<'a>) -> (i8, Result<i32, &'a str
 fn alter_one(
     draft: &mut MetadataDraft<'_>,
     requested: &ResourceChanges<'_>,
+    context: &ConfigChangeContext,
     remaining_bytes: &mut usize,
 ) -> Result<(), ApiError> {
     let changes = validate_ops(requested)?;
@@ -198,6 +214,9 @@ fn alter_one(
         ConfigResource::Broker(broker) => {
             check_per_broker_keys(*broker, &after)?;
             check_cordon(draft.image(), &after)?;
+            if !context.is_forwarded {
+                check_cordons_no_more(&before, &after)?;
+            }
             dynamic::validate(&after)
                 .and_then(|()| store_id::apply_change(&before, &mut after))
                 .and_then(|()| limits::check_broker_change(draft.properties(), &before, &after))
@@ -212,7 +231,7 @@ fn alter_one(
         }
     }
     check_min_insync_replicas(&resource, requested, &before, &after)?;
-    check_exists(draft.image(), &resource)?;
+    check_exists(draft.image(), context, &resource)?;
     let Some(rest) = remaining_bytes.checked_sub(record_bytes(requested.name, &before, &after)) else {
         let why = "Excessively large config changes per request: alter fewer resources at once.";
         return Err((ErrorCode::PolicyViolation, why.to_owned()));
@@ -246,6 +265,23 @@ fn check_cordon(image: &Image, after: &SortedMap<String, String>) -> Result<(), 
         return Err((ErrorCode::InvalidConfig, why));
     }
     Ok(())
+}
+
+/// Checks that a change adds no entry to `cordoned.log.dirs`. Only the broker can validate a path, but an operator must be
+/// able to remove one while the broker is down (`ConfigurationControlManager.isCordonedLogDirsInvalid`).
+fn check_cordons_no_more(
+    before: &SortedMap<String, String>,
+    after: &SortedMap<String, String>,
+) -> Result<(), ApiError> {
+    let key = cordon::KEY;
+    let old: SortedSet<&str> = parse_list(before.get(key).map_or("", String::as_str)).collect();
+    if parse_list(after.get(key).map_or("", String::as_str)).all(|entry| old.contains(entry)) {
+        return Ok(());
+    }
+    Err((
+        ErrorCode::InvalidConfig,
+        format!("A controller can only remove entries of {key}: send the change to the broker"),
+    ))
 }
 
 /// Returns the approximate size of the config records that [`record`] writes. Each record repeats the resource name.
@@ -395,13 +431,13 @@ fn check_min_insync_replicas(
 }
 
 #[mutant("registered-broker-takes-no-config", image.broker(*id).is_none() => true)]
-fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), ApiError> {
+fn check_exists(image: &Image, context: &ConfigChangeContext, resource: &ConfigResource) -> Result<(), ApiError> {
     match resource {
         ConfigResource::Topic(name) if image.topic_by_name(name).is_none() => {
             Err((ErrorCode::UnknownTopicOrPartition, format!("The topic '{name}' does not exist.")))
         }
-        ConfigResource::Broker(Some(id)) if image.broker(*id).is_none() => {
-            Err((ErrorCode::BrokerIdNotRegistered, format!("No broker with id {id} found.")))
+        ConfigResource::Broker(Some(id)) if image.broker(*id).is_none() && !context.controller_ids.contains(id) => {
+            Err((ErrorCode::BrokerIdNotRegistered, format!("No node with id {id} found.")))
         }
         ConfigResource::Topic(_)
         | ConfigResource::Broker(_)
@@ -434,4 +470,4 @@ fn record(
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -29,12 +29,12 @@ pub use internal::{AdvanceLog, BalanceLeaders, Bootstrap, FenceBroker};
 pub use update_features::ControllerFeatures;
 #[cfg(test)]
 pub use {
-    create_partitions::CreatePartitions, create_topics::CreateTopics, delete_topics::DeleteTopics,
-    elect_leaders::ElectLeaders, update_features::UpdateFeatures,
+    alter_configs::AlterConfigs, create_partitions::CreatePartitions, create_topics::CreateTopics,
+    delete_topics::DeleteTopics, elect_leaders::ElectLeaders, update_features::UpdateFeatures,
 };
 
 use super::{ControllerState, Decision, MetadataDraft};
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use metadata::{config::Properties, image::Image};
 use protocol::{
     error_code::ErrorCode,
@@ -150,6 +150,10 @@ fn chargeable(partitions: usize) -> usize {
 pub struct OperationInputs {
     /// The request version.
     pub version: i16,
+    /// Whether a broker has forwarded the request. A client may also send it to the controller itself (KIP-919).
+    pub is_forwarded: bool,
+    /// The voters and observers of the quorum.
+    pub controller_ids: SortedSet<BrokerId>,
     /// Draws a random seed.
     pub random_seed: fn() -> u64,
     /// Draws a new topic id.

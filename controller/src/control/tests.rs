@@ -101,7 +101,7 @@ fn elr_is_cleared_when_min_isr_is_lowered() {
         let config = AlterableConfig::default().with_name(StrBytes::from_static_str("min.insync.replicas"));
         let resource =
             AlterConfigsResource::default().with_resource_type(4).with_configs(vec![config.with_value(value)]);
-        IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
+        super::alter_configs::tests::forwarded(IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))
     };
     fixture.decide(set("1"));
     insta::assert_snapshot!(fixture.show(), @"

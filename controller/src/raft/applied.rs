@@ -129,6 +129,14 @@ impl AppliedMetadata {
         MetadataSlice { snapshot: Some((slice.end, image.encode())), ..slice }
     }
 
+    /// Returns how many batches, and thus Raft entries, a broker lacks whose metadata ends at `from`. Returns `None` if it needs
+    /// a snapshot.
+    pub fn batches_from(&self, from: MetadataOffset) -> Option<usize> {
+        let recent = &self.0.state.lock().recent;
+        let skip = usize::try_from(from.0 - recent.first.0).ok()?;
+        Some(recent.records.iter().skip(skip).filter(|record| record.starts_batch).count())
+    }
+
     /// Atomically replaces the image and appends the batch that produced it. [`Self::notify_waiters`] wakes the
     /// waiters.
     pub(super) fn advance(&self, image: Image, records: impl IntoIterator<Item = Bytes>) {

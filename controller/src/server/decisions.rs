@@ -502,6 +502,6 @@ fn reject(command: ControllerCommand) {
 }
 
 /// Returns this node's monotonic time in the form that the state machines take.
-fn now() -> MonotonicMillis {
+pub(super) fn now() -> MonotonicMillis {
     MonotonicMillis(time::now().as_millis())
 }

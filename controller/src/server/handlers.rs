@@ -3,9 +3,11 @@
 //! Every request is decoded and authorized here. Requests that may change metadata go to the event loop in
 //! `decisions.rs`. Read-only requests are served from the committed and applied metadata.
 
+mod broker_fetches;
 mod envelope;
 mod reads;
 
+pub use broker_fetches::BrokerFetches;
 pub(super) use reads::api_versions;
 
 use super::decisions::ControllerHandle;
@@ -25,7 +27,7 @@ use protocol::{
         EnvelopeRequest, HeaderVersion, SaslAuthenticateRequest, SaslHandshakeRequest,
     },
 };
-use runtime::time;
+use runtime::{sync::Lock, time};
 use socket_server::{
     authorizer::{AclOperation, Authorizer, Resource},
     context::{RequestContext, ResponseAction, ResponseFuture},
@@ -55,6 +57,8 @@ pub struct ControllerApis {
     pub authorizer: Arc<Authorizer>,
     /// The usage of `controller_mutation_rate`.
     pub quotas: QuotaManager,
+    /// How far each broker has fetched the metadata from this controller.
+    pub broker_fetches: Lock<BrokerFetches>,
     /// The counts of connections and requests.
     pub metrics: Arc<ServerMetrics>,
     /// The timeout for requests that do not specify one.

@@ -259,6 +259,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 2000,
     },
     Mutant {
+        name: "quorum-lists-combined-node-twice",
+        source: "LeaderState.observerStates",
+        about: "DescribeQuorum lists a voter that is also a broker among the observers too",
+        expected: &["voters_match_model"],
+        seeds_max: 2000,
+    },
+    Mutant {
         name: "assigned-isr-has-fenced-broker",
         source: "KAFKA-13083",
         about: "a partition that is added with a manual assignment has its fenced replicas in the ISR",

@@ -81,7 +81,10 @@ async fn change_voters(connection: &Connection, controllers: usize) -> Option<()
     let described = call(connection, pick(&[0, 1, 2, 2, 2, 2]), &describe).await?;
     let quorum = described.topics.first()?.partitions.first().filter(|quorum| !quorum.current_voters.is_empty())?;
 
-    let member = pick(&[&quorum.current_voters[..], &quorum.observers].concat());
+    // Brokers observe too, but only a controller is among the nodes.
+    let is_controller = |id| described.nodes.is_empty() || described.nodes.iter().any(|node| node.node_id == id);
+    let observers = quorum.observers.iter().filter(|observer| is_controller(observer.replica_id));
+    let member = pick(&quorum.current_voters.iter().chain(observers).cloned().collect::<Vec<_>>());
     let other = pick(&quorum.current_voters);
     let id = pick(&[member.replica_id.0, member.replica_id.0, member.replica_id.0, UNKNOWN_NODE, -1]);
     let directory = pick(&[member.replica_directory_id, other.replica_directory_id, rand::uuid(), Uuid::nil()]);

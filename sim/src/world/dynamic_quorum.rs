@@ -140,7 +140,9 @@ async fn correct_voters(admin: &Admin, wanted: &WantedVotes) -> Result<(), Clien
     if quorum.voters.iter().any(|voter| voter.directory_id.is_none()) {
         return admin.upgrade_features(&[(KRAFT_VERSION, 1)], false).await;
     }
-    if let Some(observer) = quorum.observers.iter().find(|observer| wanted.get(&observer.id) == Some(&true)) {
+    // Brokers observe too, but have no endpoints here.
+    let mut controllers = quorum.observers.iter().filter(|observer| !observer.endpoints.is_empty());
+    if let Some(observer) = controllers.find(|observer| wanted.get(&observer.id) == Some(&true)) {
         // An observer that is down must not keep the operator from the other changes.
         let _ = admin.add_voter(observer.id, observer.directory_id.unwrap_or_default(), &observer.endpoints).await;
     }

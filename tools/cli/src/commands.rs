@@ -137,7 +137,7 @@ impl SecurityArgs {
 }
 
 /// The default log filter of a server. It leaves out the notes on configuration keys, which every start would repeat.
-pub const SERVER_LOG_FILTER: &str = "warn,openraft=error,gregor=info,gregor_cli::commands=warn";
+pub const SERVER_LOG_FILTER: &str = "info,object_store=warn,openraft=error,gregor_cli::commands=warn";
 /// The default log filter of the development server, whose log is the user's terminal.
 const DEVELOPMENT_LOG_FILTER: &str = "warn,openraft=error,gregor_socket_server=info,gregor_security=info";
 /// The timeout of an admin request.
@@ -176,12 +176,16 @@ pub fn definition(program: &Program) -> clap::Command {
 impl Cli {
     /// Initializes logging. `gregor server` does this later, because its configuration can set the log format.
     fn init_logging(&self) {
-        match self.command {
-            Some(Command::Server(_)) => {}
-            None => self.log_options().start(DEVELOPMENT_LOG_FILTER),
+        let default = match self.command {
+            Some(Command::Server(_)) => return,
+            None => DEVELOPMENT_LOG_FILTER,
             // Simulated nodes do not log by default.
-            Some(Command::Sim(_)) => self.log_options().start("off"),
-            Some(_) => self.log_options().start("error"),
+            Some(Command::Sim(_)) => "off",
+            Some(_) => "error",
+        };
+        let filter = self.log_options().start(default);
+        if self.command.is_none() {
+            socket_server::log_levels::expose(Box::new(filter));
         }
     }
 

@@ -6,10 +6,13 @@
 //! In JSON, the fields of an event stay nested under `fields`. Events of gregor and of openraft have a field named
 //! `target`, so a flattened object would have that key twice, and a parser would lose one of the values.
 
+mod levels;
 mod limit;
 
+pub use levels::AdjustableFilter;
 pub use limit::summarise;
 
+use levels::FilterSetter;
 use limit::RateLimit;
 use runtime::{
     log_writer::LogWriter,
@@ -32,6 +35,7 @@ use tracing_subscriber::{
         time::FormatTime,
     },
     layer::{Context, SubscriberExt},
+    reload,
     util::SubscriberInitExt,
 };
 
@@ -76,24 +80,38 @@ impl LogOptions {
     }
 
     /// Starts logging to standard error. The filter is the first that is set of `--log`, `GREGOR_LOG` and `default`.
-    pub fn start(self, default: &str) {
+    pub fn start(self, default: &str) -> AdjustableFilter {
         let filter = match self.filter {
             Some(filter) => EnvFilter::new(filter),
             None => EnvFilter::try_from_env(FILTER_VARIABLE).unwrap_or_else(|_| EnvFilter::new(default)),
         };
+        let directives = filter.to_string();
         // The simulator's dependencies enable colors, which break searches in log files.
-        let logs = tracing_subscriber::fmt().with_ansi(false).with_env_filter(filter).with_writer(|| LogOutput);
-        match self.format.unwrap_or(LogFormat::Text) {
-            LogFormat::Text => logs.with_timer(RuntimeClock).finish().with(RateLimit).with(SkipSimulated).init(),
+        let logs = tracing_subscriber::fmt().with_ansi(false).with_writer(|| LogOutput);
+        let setter = match self.format.unwrap_or(LogFormat::Text) {
+            LogFormat::Text => {
+                let logs = logs.with_timer(RuntimeClock).with_env_filter(filter).with_filter_reloading();
+                let setter = filter_setter(logs.reload_handle());
+                logs.finish().with(RateLimit).with(SkipSimulated).init();
+                setter
+            }
             LogFormat::Json => {
                 let _ = IS_JSON.set(());
                 let logs = logs.fmt_fields(JsonFields::new()).event_format(json_format());
+                let logs = logs.with_env_filter(filter).with_filter_reloading();
+                let setter = filter_setter(logs.reload_handle());
                 logs.finish().with(RateLimit).with(SkipSimulated).init();
                 log_panics();
                 crate::output::exit_on_broken_pipe();
+                setter
             }
-        }
+        };
+        AdjustableFilter::new(&directives, setter)
     }
+}
+
+fn filter_setter<S: 'static>(handle: reload::Handle<EnvFilter, S>) -> FilterSetter {
+    Box::new(move |filter| handle.reload(filter).expect("the log lasts as long as the process"))
 }
 
 /// Returns the format of the log, or `None` if the filter lets nothing pass. Call it before any simulated run, which has

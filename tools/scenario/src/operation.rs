@@ -138,7 +138,7 @@ impl AdminOperation {
             ConfigResource::Topic(topic) => Self::Set(topic, configs),
             ConfigResource::Broker(id) => Self::SetBroker(id, configs),
             ConfigResource::Group(group) => Self::SetGroup(group, configs),
-            ConfigResource::ClientMetrics(_) => unreachable!("{NO_METRICS}"),
+            ConfigResource::BrokerLoggers(_) | ConfigResource::ClientMetrics(_) => unreachable!("{NO_SYNTAX}"),
         }
     }
 
@@ -164,7 +164,7 @@ impl AdminOperation {
     }
 }
 
-const NO_METRICS: &str = "scenarios have no syntax for a subscription to client metrics";
+const NO_SYNTAX: &str = "scenarios have no syntax for log levels or a subscription to client metrics";
 
 fn parse_resource(words: &[&str]) -> Option<ConfigResource> {
     match words {
@@ -182,7 +182,7 @@ fn check_dynamic_key(resource: &ConfigResource, name: &str) -> Result<(), String
         ConfigResource::Topic(_) => ConfigScope::Topic,
         ConfigResource::Broker(_) => ConfigScope::Broker,
         ConfigResource::Group(_) => ConfigScope::Group,
-        ConfigResource::ClientMetrics(_) => ConfigScope::ClientMetrics,
+        ConfigResource::BrokerLoggers(_) | ConfigResource::ClientMetrics(_) => unreachable!("{NO_SYNTAX}"),
     };
     let key = lookup_key(scope, name).map_err(|error| error.to_string())?;
     if scope == ConfigScope::Broker && !dynamic::is_dynamic(key) {
@@ -304,7 +304,9 @@ impl fmt::Display for AdminOperation {
             Self::Unset(ConfigResource::Broker(None), key) => write!(f, "unset all brokers {key}"),
             Self::Unset(ConfigResource::Broker(Some(id)), key) => write!(f, "unset broker {id} {key}"),
             Self::Unset(ConfigResource::Group(name), key) => write!(f, "unset group {name} {key}"),
-            Self::Unset(ConfigResource::ClientMetrics(_), _) => unreachable!("{NO_METRICS}"),
+            Self::Unset(ConfigResource::BrokerLoggers(_) | ConfigResource::ClientMetrics(_), _) => {
+                unreachable!("{NO_SYNTAX}")
+            }
             Self::Finalize(feature, level) if feature == METADATA_VERSION => write!(f, "finalize {level}"),
             Self::Finalize(feature, level) => write!(f, "finalize {feature}={level}"),
             Self::ResetShareGroup(group, name, offset) => write!(f, "reset share group {group} {name} to {offset}"),

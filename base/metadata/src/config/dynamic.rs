@@ -152,9 +152,9 @@ mod tests {
         ];
         insta::assert_snapshot!(results.join("\n"), @"
         taken
-        Cannot update these configs dynamically: Set(log.retention.hours)
+        Cannot update these configs dynamically: [log.retention.hours]
         Invalid value many for configuration message.max.bytes: Not a number of type INT
-        Cannot update these configs dynamically: Set(node.id)
+        Cannot update these configs dynamically: [node.id]
         taken
         taken
         Invalid value -1 for configuration leader.replication.throttled.rate: Value must be at least 0

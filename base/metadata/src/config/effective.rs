@@ -17,6 +17,8 @@ pub enum ConfigSource {
     DynamicGroup,
     /// A dynamic config of a client metrics subscription.
     DynamicClientMetrics,
+    /// The level of one of a node's loggers.
+    DynamicBrokerLogger,
     /// A dynamic config for one broker.
     DynamicBroker,
     /// A dynamic cluster-wide default for all brokers.
@@ -36,6 +38,7 @@ impl ConfigSource {
             Self::DynamicDefaultBroker => 3,
             Self::StaticBroker => 4,
             Self::Default => 5,
+            Self::DynamicBrokerLogger => 6,
             Self::DynamicClientMetrics => 7,
             Self::DynamicGroup => 8,
         }
@@ -90,7 +93,10 @@ impl<'a> ConfigLayers<'a> {
     /// Returns the value of a broker key in one source.
     fn broker_config(&self, source: ConfigSource, key: &ConfigKey) -> Option<&'a str> {
         match source {
-            ConfigSource::DynamicTopic | ConfigSource::DynamicGroup | ConfigSource::DynamicClientMetrics => None,
+            ConfigSource::DynamicTopic
+            | ConfigSource::DynamicGroup
+            | ConfigSource::DynamicClientMetrics
+            | ConfigSource::DynamicBrokerLogger => None,
             ConfigSource::DynamicBroker => self.dynamic(&ConfigResource::Broker(Some(self.broker?)), key.name),
             ConfigSource::DynamicDefaultBroker => self.dynamic(&ConfigResource::Broker(None), key.name),
             ConfigSource::StaticBroker => self.properties.get(key.name).map(|property| property.value.as_str()),

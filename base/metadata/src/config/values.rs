@@ -29,7 +29,7 @@ pub enum ConfigError {
         suggestion: Option<&'static str>,
     },
     /// The keys are read-only: changing them requires a restart.
-    #[error("Cannot update these configs dynamically: Set({})", keys.join(", "))]
+    #[error("Cannot update these configs dynamically: [{}]", keys.join(", "))]
     ReadOnly {
         /// The keys that cannot be updated dynamically.
         keys: Vec<String>,

@@ -1,6 +1,7 @@
 //! Tests of AlterConfigs and IncrementalAlterConfigs.
 
 use super::super::fixture::Fixture;
+use super::super::operations::AlterConfigs;
 use super::*;
 use protocol::messages::alter_configs_request::{self as legacy};
 use protocol::messages::broker_registration_request::Feature;
@@ -31,10 +32,18 @@ fn outcome(name: &StrBytes, code: i16, message: Option<StrBytes>) -> String {
     format!("{:?} {code} {message}", name.as_str()).trim_end().to_owned()
 }
 
+/// Returns a request as a broker forwards it to a quorum of the controller 3000.
+pub(in crate::control) fn forwarded<R>(request: R) -> AlterConfigs<R> {
+    AlterConfigs {
+        request,
+        context: ConfigChangeContext { is_forwarded: true, controller_ids: [BrokerId(3000)].into() },
+    }
+}
+
 /// Sends an IncrementalAlterConfigs request and returns one result line per resource.
 fn change(fixture: &mut Fixture, resources: Vec<AlterConfigsResource>) -> String {
     let request = IncrementalAlterConfigsRequest::default().with_resources(resources);
-    let response = fixture.decide(request);
+    let response = fixture.decide(forwarded(request));
     let line = |one: incremental_alter_configs_response::AlterConfigsResourceResponse| {
         outcome(&one.resource_name, one.error_code, one.error_message)
     };
@@ -50,7 +59,7 @@ fn replace(fixture: &mut Fixture, resource_type: i8, name: &str, configs: &[(&st
         .with_resource_name(text(name))
         .with_configs(configs.iter().map(config).collect());
     let request = AlterConfigsRequest::default().with_resources(vec![resource]);
-    let response = fixture.decide(request);
+    let response = fixture.decide(forwarded(request));
     let one = response.responses.into_iter().next().expect("the response has one resource");
     outcome(&one.resource_name, one.error_code, one.error_message)
 }
@@ -115,7 +124,7 @@ fn incremental_alter_writes_nothing_when_validate_only() {
     for value in ["5", "five"] {
         let resources = vec![resource(TOPIC, "orders", &[("retention.ms", SET, Some(value))])];
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources).with_validate_only(true);
-        let response = fixture.decide(request);
+        let response = fixture.decide(forwarded(request));
         let rejected = response.responses[0].error_code == ErrorCode::InvalidConfig.code();
         assert_eq!(rejected, value == "five");
         assert!(fixture.records.is_empty());
@@ -161,7 +170,7 @@ fn incremental_alter_rejects_invalid_resources() {
     "orders" INVALID_REQUEST Each resource must appear at most once.
     "one" INVALID_REQUEST Unable to parse broker name as a base 10 number.
     "-1" INVALID_REQUEST Invalid negative broker ID.
-    "9" BROKER_ID_NOT_REGISTERED No broker with id 9 found.
+    "9" BROKER_ID_NOT_REGISTERED No node with id 9 found.
     "2" NONE
     "1" INVALID_REQUEST Unknown resource type 8
     "x" INVALID_REQUEST Unknown resource type 99
@@ -201,7 +210,7 @@ fn incremental_alter_rejects_invalid_operations_and_values() {
     "orders" INVALID_CONFIG Invalid value keep for configuration cleanup.policy: String must be one of: compact, delete
     "orders" INVALID_CONFIG conflict topic config setting min.compaction.lag.ms (2) > max.compaction.lag.ms (1)
     "orders" INVALID_CONFIG The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes.
-    "" INVALID_REQUEST Cannot update these configs dynamically: Set(listeners, node.id)
+    "" INVALID_REQUEST Cannot update these configs dynamically: [listeners, node.id]
     "1" INVALID_REQUEST Invalid value soon for configuration log.retention.ms: Not a number of type LONG
     "1" INVALID_CONFIG Broker-level min.insync.replicas cannot be altered while ELR is enabled.
     "#);
@@ -318,7 +327,7 @@ fn legacy_alter_writes_nothing_when_validate_only() {
     let mut fixture = fixture();
     let resource = legacy::AlterConfigsResource::default().with_resource_type(TOPIC).with_resource_name(text("orders"));
     let request = AlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(true);
-    assert_eq!(fixture.decide(request).responses[0].error_code, 0);
+    assert_eq!(fixture.decide(forwarded(request)).responses[0].error_code, 0);
     assert_eq!(fixture.records, []);
 }
 
@@ -345,7 +354,8 @@ fn byte_limit_is_charged_only_for_changed_configs() {
     let mut draft = MetadataDraft::new(&fixture.image, &properties);
     let request = resource(TOPIC, "orders", &[("retention.ms", DELETE, None), ("segment.ms", SET, Some("9"))]);
     let mut remaining_bytes = 2 * (RECORD_OVERHEAD_BYTES + "orders".len()) + "retention.ms".len() + "segment.ms9".len();
-    assert_eq!(alter_one(&mut draft, &parse_incremental(&request), &mut remaining_bytes), Ok(()));
+    let context = forwarded(()).context;
+    assert_eq!(alter_one(&mut draft, &parse_incremental(&request), &context, &mut remaining_bytes), Ok(()));
     assert_eq!(remaining_bytes, 0);
 }
 
@@ -441,4 +451,22 @@ fn partition_that_is_added_to_tiered_topic_starts_in_leader_epoch_of_the_others(
 
     let partitions = fixture.image.topic_by_name("old").unwrap().partitions();
     assert_eq!(partitions.map(|(_, partition)| partition.leader_epoch.0).collect::<Vec<_>>(), [1007, 1007]);
+}
+
+#[test]
+fn controller_takes_config_without_registration() {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    let set = |id| resource(BROKER, id, &[("leader.replication.throttled.rate", SET, Some("1000"))]);
+    insta::assert_snapshot!(change(&mut fixture, vec![set("3000"), set("3001")]), @r#"
+    "3000" NONE
+    "3001" BROKER_ID_NOT_REGISTERED No node with id 3001 found.
+    "#);
+}
+
+#[test]
+fn direct_change_may_only_remove_cordoned_directories() {
+    let cordon = |value: &str| SortedMap::from([(cordon::KEY.to_owned(), value.to_owned())]);
+    for (after, is_accepted) in [("/b", true), ("", true), ("/a,/c", false), ("*", false)] {
+        assert_eq!(check_cordons_no_more(&cordon("/a, /b"), &cordon(after)).is_ok(), is_accepted, "{after}");
+    }
 }

@@ -1,9 +1,18 @@
 //! Pure. AlterConfigs (33): a client replaces the dynamic configs of resources.
 
-use crate::control::alter_configs::legacy_alter;
+use crate::control::alter_configs::{ConfigChangeContext, legacy_alter};
 use protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, alter_configs_response::AlterConfigsResourceResponse,
 };
+
+/// An AlterConfigs or IncrementalAlterConfigs request and the other inputs of its decision.
+#[derive(Clone, Debug)]
+pub struct AlterConfigs<R> {
+    /// The client's request.
+    pub request: R,
+    /// How it has arrived, and which controllers it may name.
+    pub context: ConfigChangeContext,
+}
 
 /// Implements `Operation` for AlterConfigs or IncrementalAlterConfigs, whose messages have the same fields but no
 /// types in common. `$result` is the type of one resource's result, and `$decide` the function that decides.
@@ -13,7 +22,8 @@ macro_rules! config_operation {
         const _: () = {
             use crate::control::{
                 ControllerState, MetadataDraft,
-                operations::{Operation, ThrottleSetter, remove_denied},
+                alter_configs::ConfigChangeContext,
+                operations::{IntoOperation, Operation, OperationInputs, ThrottleSetter, remove_denied},
                 slices::{resource_key, size, slice},
             };
             use metadata::{config::Properties, image::Image};
@@ -31,23 +41,35 @@ macro_rules! config_operation {
                     .with_error_message(Some(StrBytes::from_static_str(code.message())))
             }
 
-            impl Operation for $request {
+            type Change = crate::control::operations::alter_configs::AlterConfigs<$request>;
+
+            impl IntoOperation for $request {
+                type Operation = Change;
+
+                fn into_operation(self, inputs: OperationInputs) -> Change {
+                    let OperationInputs { is_forwarded, controller_ids, .. } = inputs;
+                    Change { request: self, context: ConfigChangeContext { is_forwarded, controller_ids } }
+                }
+            }
+
+            impl Operation for Change {
                 type Response = $response;
                 /// `min.insync.replicas` affects the ELR of every partition. Config records have a limit in bytes.
                 const RECORDS_MAX: usize = usize::MAX;
                 const WITH_THROTTLE_TIME: ThrottleSetter<$response> = <$response>::with_throttle_time_ms;
 
                 fn decide(&self, _: &ControllerState, draft: &mut MetadataDraft<'_>, _: MonotonicMillis) -> $response {
-                    $decide(draft, self)
+                    $decide(draft, &self.request, &self.context)
                 }
 
                 fn error_response(&self, code: ErrorCode) -> $response {
-                    let results = self.resources.iter().map(|one| failed(one.resource_type, &one.resource_name, code));
+                    let resources = self.request.resources.iter();
+                    let results = resources.map(|one| failed(one.resource_type, &one.resource_name, code));
                     <$response>::default().with_responses(results.collect())
                 }
 
                 fn authorize(&mut self, context: &RequestContext, _: &Image) -> Result<Option<$response>, ErrorCode> {
-                    let denied = remove_denied(&mut self.resources, |one| {
+                    let denied = remove_denied(&mut self.request.resources, |one| {
                         let resource = Resource::for_config(one.resource_type, one.resource_name.as_str());
                         let code = context.authorize(AclOperation::AlterConfigs, resource).err()?;
                         Some(failed(one.resource_type, &one.resource_name, code))
@@ -56,9 +78,10 @@ macro_rules! config_operation {
                 }
 
                 fn into_slices(mut self, _: &Properties) -> Vec<Self> {
-                    let resources = self.resources.drain(..);
+                    let resources = self.request.resources.drain(..);
                     let slices = slice(resources, |one| (resource_key(&one.resource_name), size(one, 1)));
-                    slices.into_iter().map(|slice| self.clone().with_resources(slice)).collect()
+                    let requests = slices.into_iter().map(|slice| self.request.clone().with_resources(slice));
+                    requests.map(|request| Self { request, context: self.context.clone() }).collect()
                 }
 
                 fn append(response: &mut $response, next: $response) {

@@ -23,12 +23,16 @@ use protocol::{
     frame::{LENGTH_BYTES, RequestHead, decode_body, encode_response, parse_request_head},
     ids::{BrokerId, DirectoryId, TopicId},
     internal::{denies_super_user, requires_acls, with_envelope_offset, with_envelope_throttle_time},
-    messages::{Encodable, EnvelopeRequest, EnvelopeResponse, HeaderVersion, Request},
+    messages::{
+        Encodable, EnvelopeRequest, EnvelopeResponse, HeaderVersion, IncrementalAlterConfigsRequest,
+        IncrementalAlterConfigsResponse, Request,
+    },
 };
 use runtime::{mutant, rand, time};
 use socket_server::{
     authorizer::{AclOperation, Principal, Resource},
     context::{ConnectionInfo, RequestContext, ResponseAction},
+    log_levels,
 };
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -127,7 +131,8 @@ macro_rules! dispatch {
             async fn dispatch(&self) -> Result<ResponseAction, ErrorCode> {
                 use protocol::messages::*;
                 match self.head.api_key.0 {
-                    $(<$request as Request>::KEY => self.submit::<$request>().await,)*
+                    IncrementalAlterConfigsRequest::KEY if self.is_direct => Box::pin(self.alter_configs()).await,
+                    $(<$request as Request>::KEY => self.submit(self.decode::<$request>()?, None).await,)*
                     $(<$quorum as Request>::KEY => Box::pin(self.ask_quorum::<$quorum>()).await,)*
                     other => {
                         tracing::warn!(api = other, "forwarded request rejected: not a controller API");
@@ -197,8 +202,28 @@ impl<'a> ForwardedRequest<'a> {
         if self.is_direct { self.respond(response) } else { Err(ErrorCode::NotController) }
     }
 
+    fn decode<R: Request>(&self) -> Result<R, ErrorCode> {
+        decode_body(&self.head).map_err(invalid)
+    }
+
+    /// Changes this node's log levels, also on a standby, and submits the other resources
+    /// (`ControllerApis.handleIncrementalAlterConfigs`).
+    async fn alter_configs(&self) -> Result<ResponseAction, ErrorCode> {
+        let mut request: IncrementalAlterConfigsRequest = self.decode()?;
+        let (of_loggers, others): (Vec<_>, Vec<_>) =
+            request.resources.drain(..).partition(log_levels::is_about_loggers);
+
+        let node_id = self.handlers.quorum.node_id;
+        let alter = |resource| log_levels::alter(node_id, &self.context, resource, request.validate_only);
+        let served = IncrementalAlterConfigsResponse::default().with_responses(of_loggers.iter().map(alter).collect());
+        if others.is_empty() {
+            return self.respond(&served.with_throttle_time_ms(self.context.throttle_time_ms()));
+        }
+        self.submit(request.with_resources(others), Some(served)).await
+    }
+
     async fn ask_quorum<R: QuorumRequest>(&self) -> Result<ResponseAction, ErrorCode> {
-        let request: R = decode_body(&self.head).map_err(invalid)?;
+        let request: R = self.decode()?;
         if self.may_authorize
             && let Ok(response) = request.handle(self.handlers, &self.context).await
         {
@@ -207,18 +232,33 @@ impl<'a> ForwardedRequest<'a> {
         self.redirect(&R::error_response(ErrorCode::NotController))
     }
 
-    async fn submit<R: IntoOperation>(&self) -> Result<ResponseAction, ErrorCode> {
-        let request: R = decode_body(&self.head).map_err(invalid)?;
+    /// Authorizes and decides a request. `served` is the response for the parts that the caller has removed from it.
+    async fn submit<R: IntoOperation>(
+        &self,
+        request: R,
+        served: Option<<R::Operation as Operation>::Response>,
+    ) -> Result<ResponseAction, ErrorCode> {
         // A denied request must not make this controller connect to the others.
         let is_queried = R::NEEDS_CONTROLLERS
             && self.may_authorize
             && self.context.is_authorized(R::Operation::CLUSTER_OPERATION, Resource::Cluster);
         let controllers = if is_queried { self.handlers.raft.features_of_peers().await } else { SortedMap::new() };
         let version = self.head.api_version;
-        let inputs = OperationInputs { version, random_seed: rand::next, random_topic_id, controllers };
+        let inputs = OperationInputs {
+            version,
+            is_forwarded: !self.is_direct,
+            controller_ids: self.handlers.raft.members().nodes.into_keys().collect(),
+            random_seed: rand::next,
+            random_topic_id,
+            controllers,
+        };
         let mut operation = request.into_operation(inputs);
         if !self.may_authorize {
-            return self.redirect(&operation.error_response(ErrorCode::NotController));
+            let mut response = operation.error_response(ErrorCode::NotController);
+            if let Some(served) = served {
+                R::Operation::append(&mut response, served);
+            }
+            return self.redirect(&response);
         }
         let image = self.handlers.raft.applied().image();
         let properties = &self.handlers.properties;
@@ -238,7 +278,7 @@ impl<'a> ForwardedRequest<'a> {
         if has_quotas {
             self.context.refund_mutations(operation.refund(&response, &image, properties));
         }
-        for removed in removed.into_iter().flatten() {
+        for removed in removed.into_iter().flatten().chain(served) {
             R::Operation::append(&mut response, removed);
         }
         if is_standby {

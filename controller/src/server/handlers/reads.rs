@@ -119,6 +119,11 @@ pub(super) async fn metadata_fetch(
             return empty(ErrorCode::OffsetOutOfRange, leader);
         }
     }
+    // A sender must not grow the table with brokers that do not exist.
+    if applied.image().broker(request.broker_id).is_some() {
+        let applied_end = applied.end();
+        handlers.broker_fetches.lock().record(request.broker_id, from, applied_end, crate::server::decisions::now());
+    }
     let update = async {
         // Both watches exist before the first check, so no change is missed between the check and the wait.
         while (applied.end() <= from || !is_prefix()) && leadership.current().leader == leader {

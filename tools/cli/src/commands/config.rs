@@ -182,7 +182,9 @@ fn warn_about_unused(properties: &Properties) {
 async fn require(session: &Session, resource: &ConfigResource) -> Result<(), CliError> {
     match resource {
         ConfigResource::Topic(topic) => session.require_topic(topic, None).await,
-        ConfigResource::Broker(Some(broker)) => session.require_broker(*broker).await,
+        ConfigResource::Broker(Some(broker)) | ConfigResource::BrokerLoggers(broker) => {
+            session.require_broker(*broker).await
+        }
         ConfigResource::Broker(None) | ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => Ok(()),
     }
 }
@@ -198,6 +200,7 @@ fn name(resource: &ConfigResource) -> String {
         ConfigResource::Topic(topic) => format!("topic {topic}"),
         ConfigResource::Broker(Some(broker)) => format!("broker {broker}"),
         ConfigResource::Broker(None) => "all brokers".to_owned(),
+        ConfigResource::BrokerLoggers(broker) => format!("the loggers of broker {broker}"),
         ConfigResource::Group(group) => format!("group {group}"),
         ConfigResource::ClientMetrics(name) => format!("client metrics subscription {name}"),
     }

@@ -164,13 +164,16 @@ async fn add(admin: &Admin, id: BrokerId) -> Result<QuorumDescription, CliError>
         let times = last_fetch(find(&quorum.voters, quorum.leader)).zip(last_fetch(find(&quorum.observers, id)));
         times.is_some_and(|(now, last)| now - last < 1_000)
     };
-    let quorum = wait_for(admin, OBSERVER_TIMEOUT, &obstacle, is_running).await?;
+    wait_for(admin, OBSERVER_TIMEOUT, &obstacle, is_running).await?;
+
+    // A broker observes too, and that of a combined node may do so before its controller.
+    let obstacle = format!(
+        "the cluster does not know a controller listener of node {id}: if it is a controller, run `kafka-metadata-quorum add-controller` there"
+    );
+    let has_endpoint =
+        |quorum: &QuorumDescription| find(&quorum.observers, id).is_some_and(|node| !node.endpoints.is_empty());
+    let quorum = wait_for(admin, OBSERVER_TIMEOUT, &obstacle, has_endpoint).await?;
     let observer = find(&quorum.observers, id).expect("the controller observes");
-    if observer.endpoints.is_empty() {
-        return Err(CliError::new(format!(
-            "the cluster does not know a controller listener of node {id}: run `kafka-metadata-quorum add-controller` there"
-        )));
-    }
     admin.add_voter(id, observer.directory_id.unwrap_or_default(), &observer.endpoints).await?;
     Ok(admin.describe_quorum().await?)
 }

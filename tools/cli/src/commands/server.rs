@@ -73,7 +73,8 @@ impl ServerArgs {
         let root = variable("KAFKA_LOG4J_ROOT_LOGLEVEL");
         let loggers = variable("KAFKA_LOG4J_LOGGERS");
         let default = environment::log_filter(SERVER_LOG_FILTER, root.as_deref(), loggers.as_deref());
-        LogOptions { format: log.format.or(format), ..log }.start(&default);
+        let filter = LogOptions { format: log.format.or(format), ..log }.start(&default);
+        socket_server::log_levels::expose(Box::new(filter));
         let (properties, zookeeper) = loaded?;
         if let Some(broker) = &zookeeper {
             announce(Level::WARN, &broker.notice);

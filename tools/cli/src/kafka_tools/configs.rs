@@ -23,10 +23,7 @@ pub const TOOL: Tool = Tool {
     about: "This tool helps to manipulate and describe the config of a topic, a broker, a group, a client \
          metrics subscription, a user, a client or an IP address.",
     options: OPTIONS,
-    unsupported: &[
-        ZOOKEEPER,
-        ("--broker-logger", "use `gregor server --log FILTER`: log levels cannot be changed at run time"),
-    ],
+    unsupported: &[ZOOKEEPER],
     log: Some("error"),
     run,
 };
@@ -40,14 +37,15 @@ const OPTIONS: &[OptionSpec] = &[
     OptionSpec::values(
         &["--entity-type"],
         "TYPE",
-        "The entity type: topics, brokers, groups, client-metrics, users, clients or ips. Only users and clients can \
-         be combined.",
+        "The entity type: topics, brokers, broker-loggers, groups, client-metrics, users, clients or ips. Only users and \
+         clients can be combined.",
     ),
     OptionSpec::values(&["--entity-name"], "NAME", "The name of the entity, or the broker id."),
     OptionSpec::flag(&["--entity-default"], "Select the default entity for brokers, users, clients or ips."),
     OptionSpec::value(&["--topic"], "NAME", "Same as --entity-type topics --entity-name NAME."),
     OptionSpec::value(&["--broker"], "ID", "Same as --entity-type brokers --entity-name ID."),
     OptionSpec::flag(&["--broker-defaults"], "Same as --entity-type brokers --entity-default."),
+    OptionSpec::value(&["--broker-logger"], "ID", "Same as --entity-type broker-loggers --entity-name ID."),
     OptionSpec::value(&["--group"], "ID", "Same as --entity-type groups --entity-name ID."),
     OptionSpec::value(&["--client-metrics"], "NAME", "Same as --entity-type client-metrics --entity-name NAME."),
     OptionSpec::value(&["--user"], "NAME", "Same as --entity-type users --entity-name NAME."),
@@ -77,6 +75,7 @@ const RULES: &[(&str, &[&str])] = &[
 const NAME_OPTIONS: &[(&str, &str)] = &[
     ("--topic", "topics"),
     ("--broker", "brokers"),
+    ("--broker-logger", "broker-loggers"),
     ("--group", "groups"),
     ("--client-metrics", "client-metrics"),
     ("--user", "users"),
@@ -132,6 +131,7 @@ enum Entity {
     Brokers,
     Broker(BrokerId),
     BrokerDefaults,
+    BrokerLoggers(BrokerId),
     Groups,
     Group(String),
     Subscriptions,
@@ -161,6 +161,8 @@ impl Entity {
             ("brokers", QuotaMatch::Exact(id)) => Ok(Self::Broker(broker(&id)?)),
             ("brokers", QuotaMatch::Default) => Ok(Self::BrokerDefaults),
             ("brokers", QuotaMatch::Any) => Ok(Self::Brokers),
+            ("broker-loggers", QuotaMatch::Exact(id)) => Ok(Self::BrokerLoggers(broker(&id)?)),
+            ("broker-loggers", _) => Err(CliError::new("An entity name must be specified with broker-loggers")),
             ("groups", QuotaMatch::Exact(name)) => Ok(Self::Group(name)),
             ("groups", QuotaMatch::Any) => Ok(Self::Groups),
             ("client-metrics", QuotaMatch::Exact(name)) => Ok(Self::Subscription(name)),
@@ -169,8 +171,8 @@ impl Entity {
                 Err(CliError::new(format!("--entity-default must not be specified with {entity_type}")))
             }
             (other, _) => Err(CliError::new(format!(
-                "Invalid entity type {other}, the entity type must be one of topics, brokers, groups, client-metrics, users, \
-                 clients, ips"
+                "Invalid entity type {other}, the entity type must be one of topics, brokers, broker-loggers, groups, \
+                 client-metrics, users, clients, ips"
             ))),
         }
     }
@@ -183,6 +185,7 @@ impl Entity {
             Self::Brokers => "brokers".to_owned(),
             Self::Broker(id) => format!("broker {id}"),
             Self::BrokerDefaults => "brokers in the cluster".to_owned(),
+            Self::BrokerLoggers(id) => format!("broker-logger {id}"),
             Self::Groups => "groups".to_owned(),
             Self::Group(name) => format!("group {name}"),
             Self::Subscriptions => "client-metrics".to_owned(),
@@ -198,6 +201,7 @@ impl Entity {
             Self::Topic(name) => Some((ConfigResource::Topic(name.clone()), 1)),
             Self::Broker(id) => Some((ConfigResource::Broker(Some(*id)), 2)),
             Self::BrokerDefaults => Some((ConfigResource::Broker(None), 3)),
+            Self::BrokerLoggers(id) => Some((ConfigResource::BrokerLoggers(*id), 6)),
             Self::Subscription(name) => Some((ConfigResource::ClientMetrics(name.clone()), 7)),
             Self::Group(name) => Some((ConfigResource::Group(name.clone()), 8)),
             Self::Topics | Self::Brokers | Self::Groups | Self::Subscriptions | Self::Quotas(..) => None,
@@ -403,6 +407,7 @@ fn source_name(code: i8) -> &'static str {
         3 => "DYNAMIC_DEFAULT_BROKER_CONFIG",
         4 => "STATIC_BROKER_CONFIG",
         5 => "DEFAULT_CONFIG",
+        6 => "DYNAMIC_BROKER_LOGGER_CONFIG",
         7 => "DYNAMIC_CLIENT_METRICS_CONFIG",
         8 => "DYNAMIC_GROUP_CONFIG",
         _ => "UNKNOWN",
@@ -425,6 +430,7 @@ mod tests {
         assert_eq!(entity("--topic orders"), topic);
         assert_eq!(entity("--entity-type brokers --entity-default"), entity("--broker-defaults"));
         assert_eq!(entity("--entity-type brokers --entity-name 2"), entity("--broker 2"));
+        assert_eq!(entity("--broker-logger 2"), Ok(Entity::BrokerLoggers(BrokerId(2))));
         assert_eq!(entity("--entity-type brokers"), Ok(Entity::Brokers));
         assert_eq!(entity("--entity-type groups --entity-name g"), Ok(Entity::Group("g".to_owned())));
         assert_eq!(entity("--client-metrics m"), Ok(Entity::Subscription("m".to_owned())));
@@ -435,9 +441,7 @@ mod tests {
             Ok(Entity::Quotas(vec![("user", QuotaMatch::Default), ("client-id", QuotaMatch::Exact("c".to_owned()))]))
         );
         assert!(entity("--user a --ip-defaults").is_err());
-        assert!(
-            entity("--entity-type broker-loggers").expect_err("unsupported entity type").contains("broker-loggers")
-        );
+        assert!(entity("--entity-type broker-loggers").expect_err("no broker").contains("broker-loggers"));
         assert_eq!(entity("--all"), Err("At least one entity type must be specified".to_owned()));
     }
 

@@ -1,4 +1,4 @@
-//! Kafka's scripts for leader elections, log directories and the deletion of records.
+//! Kafka's scripts for leader elections, log directories, log levels and the deletion of records.
 
 use super::{TestCluster, run_tool};
 use std::process::Command;
@@ -85,4 +85,22 @@ fn configs_uncordons_stopped_broker_through_controller() {
 
     assert!(nodes.cluster(&["start"]).status.success());
     assert_eq!(run(&nodes, "kafka-configs --describe --broker 3").unwrap(), "Dynamic configs for broker 3 are:\n");
+}
+
+#[test]
+fn configs_changes_log_level_of_running_broker() {
+    let nodes = start("log-levels");
+    let logs_debug_lines = || String::from_utf8_lossy(&nodes.cluster(&["logs", "1"]).stdout).contains(" DEBUG ");
+    let levels = || run(&nodes, "kafka-configs --describe --broker-logger 1").unwrap();
+    assert!(!logs_debug_lines());
+
+    run(&nodes, "kafka-configs --alter --broker-logger 1 --add-config root=WARN,gregor=DEBUG").unwrap();
+    assert!(levels().contains(" gregor_storage=DEBUG "), "{}", levels());
+    run(&nodes, "kafka-topics --create --topic payments --replica-assignment 1:2").unwrap();
+    assert!(logs_debug_lines());
+
+    run(&nodes, "kafka-configs --alter --broker-logger 1 --delete-config gregor").unwrap();
+    assert!(levels().contains(" gregor_storage=WARN "), "{}", levels());
+    let unknown = run(&nodes, "kafka-configs --alter --broker-logger 1 --add-config kafka.log=DEBUG").unwrap_err();
+    assert!(unknown.contains("Logger kafka.log does not exist"), "{unknown}");
 }

@@ -1,18 +1,18 @@
 //! DescribeQuorum (55): the voters and observers, and how much of the log each has.
 
 use super::{ControllerApis, QuorumRequest};
-use crate::raft::MemberState;
+use crate::raft::{MemberState, QuorumState};
 use collections::SortedMap;
 use protocol::{
     error_code::ErrorCode,
-    ids::BrokerId,
+    ids::{BrokerId, MonotonicMillis},
     messages::{
         DescribeQuorumRequest, DescribeQuorumResponse, StrBytes, TopicName,
         describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData},
         topic_name,
     },
 };
-use runtime::time;
+use runtime::{mutant, time};
 use socket_server::{
     authorizer::{AclOperation, Resource},
     context::RequestContext,
@@ -35,8 +35,7 @@ impl QuorumRequest for DescribeQuorumRequest {
 }
 
 /// Follows `KafkaRaftClient.handleDescribeQuorumRequest`: only the leader responds. Offsets are Raft log indexes; each
-/// entry is a batch of records. The observers are controllers: brokers fetch from any controller, and the leader does
-/// not track them.
+/// entry is a batch of records. The observers are the controllers that do not vote, and the brokers.
 fn describe(
     handlers: &ControllerApis,
     context: &RequestContext,
@@ -71,18 +70,50 @@ fn describe(
     // Kafka's tools look for the leader among the voters, where it is missing between its removal and its handover.
     let (voters, observers): (Vec<_>, Vec<_>) =
         quorum.members.iter().partition(|(id, state)| state.member.is_voter || **id == handlers.quorum.node_id);
+    let observers = observers.into_iter().map(replica).chain(brokers(handlers, &quorum, has_nodes));
     let partition = PartitionData::default()
         .with_partition_index(METADATA_LOG.1)
-        .with_error_message(None)
+        .with_error_message(Some(StrBytes::default()))
         .with_leader_id(handlers.quorum.node_id.into())
         .with_leader_epoch(i32::try_from(quorum.term).unwrap_or(i32::MAX))
         .with_high_watermark(quorum.committed_end)
         .with_current_voters(voters.into_iter().map(replica).collect())
-        .with_observers(observers.into_iter().map(replica).collect());
+        .with_observers(observers.collect());
     let topic = TopicData::default().with_topic_name(topic_name(METADATA_LOG.0)).with_partitions(vec![partition]);
     let nodes = if has_nodes { nodes(&handlers.listener, &quorum.members) } else { Vec::new() };
-    let response = DescribeQuorumResponse::default().with_error_message(None).with_topics(vec![topic]);
-    Ok(response.with_nodes(nodes))
+    let response = DescribeQuorumResponse::default().with_error_message(Some(StrBytes::default()));
+    Ok(response.with_topics(vec![topic]).with_nodes(nodes))
+}
+
+/// Returns the registered brokers that have recently fetched from this controller. A node that is also a controller is listed
+/// only as that. A broker keeps no metadata log, so its first log directory stands for it, as it does by default in Kafka.
+#[mutant("quorum-lists-combined-node-twice", quorum.members.contains_key(&id) => false)]
+fn brokers(handlers: &ControllerApis, quorum: &QuorumState, has_directories: bool) -> Vec<ReplicaState> {
+    let applied = handlers.raft.applied();
+    let image = applied.image();
+    let now = crate::server::decisions::now();
+    let wall_now = time::wall_now();
+    let wall_time = |at: MonotonicMillis| wall_now.saturating_sub_unsigned(now.0.saturating_sub(at.0));
+
+    let fetches = handlers.broker_fetches.lock().recent(now);
+    let mut observers = Vec::new();
+    for (id, fetch) in fetches {
+        let Some(broker) = image.broker(id) else { continue };
+        if quorum.members.contains_key(&id) {
+            continue;
+        }
+        let directory = broker.directories.first().copied().filter(|_| has_directories);
+        let lag = applied.batches_from(fetch.from).and_then(|batches| i64::try_from(batches).ok());
+        observers.push(
+            ReplicaState::default()
+                .with_replica_id(id.into())
+                .with_replica_directory_id(directory.unwrap_or_default().0)
+                .with_log_end_offset(lag.map_or(0, |lag| (quorum.committed_end - lag).max(0)))
+                .with_last_fetch_timestamp(wall_time(fetch.at))
+                .with_last_caught_up_timestamp(fetch.caught_up_at.map_or(-1, wall_time)),
+        );
+    }
+    observers
 }
 
 fn millis(duration: Duration) -> i64 {

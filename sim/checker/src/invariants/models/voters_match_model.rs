@@ -16,7 +16,8 @@
 //!
 //! The source is Kafka's `KafkaRaftClient`, `AddVoterHandler` and `RemoveVoterHandler`. A refusal may rest on any members
 //! that the controller's log has listed during the request. DescribeQuorum must return one of those lists, with the
-//! controller and its term as the leader. Its offsets and timestamps are not checked.
+//! controller and its term as the leader. Any further observer must be a broker that the list lacks, with the first log
+//! directory of its registration. Which brokers are listed, the offsets and the timestamps are not checked.
 //!
 //! Unlike Kafka, gregor probes the other controllers first, and returns `INVALID_REQUEST` if the new voters would have no
 //! majority, or if another running controller has the node id. The model does not see the probes. It accepts that answer
@@ -40,7 +41,7 @@ use metadata::event::{ControllerEvent, QuorumMembers, RaftEntryId};
 use protocol::{
     api::{self, ApiKey},
     error_code::ErrorCode,
-    ids::{BrokerId, DirectoryId},
+    ids::{BrokerId, DirectoryId, MetadataOffset},
     messages::{
         AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, UnregisterControllerRequest,
         describe_quorum_response::ReplicaState,
@@ -280,11 +281,26 @@ fn judge_description(ledger: &Ledger, served: &ServedRequest, first: RaftEntryId
             }
         }
     }
-    if listed.contains(&described) {
+    let is_described = |members: &QuorumMembers| {
+        let mut controllers = described.clone();
+        controllers.observers.retain(|id, directory| {
+            let is_member = members.voters.contains_key(id) || members.observers.contains_key(id);
+            is_member || !is_broker(ledger, *id, has_directories.then_some(*directory))
+        });
+        controllers == *members
+    };
+    if listed.iter().any(is_described) {
         Ok(())
     } else {
         Err(format!("described {described:?}, but its log lists {listed:?}"))
     }
+}
+
+/// Returns whether a broker has been registered with this id and, if there is one, this first log directory.
+fn is_broker(ledger: &Ledger, id: BrokerId, directory: Option<DirectoryId>) -> bool {
+    let mut registrations = ledger.metadata.images_back_to(MetadataOffset(0)).filter_map(|image| image.broker(id));
+    registrations
+        .any(|broker| directory.is_none_or(|first| broker.directories.first().copied().unwrap_or_default() == first))
 }
 
 fn directories(replicas: &[ReplicaState]) -> SortedMap<BrokerId, DirectoryId> {

@@ -91,3 +91,25 @@ fn description_has_leader_and_logged_voters() {
     assert_violation(describe(2, &[1, 2, 3]), "instead of 1 in term 1");
     assert_violation(describe(1, &[1, 2]), "but its log lists");
 }
+
+#[test]
+fn description_has_no_other_observers_than_brokers_that_are_no_members() {
+    let describe = |observer: i32| {
+        let replica = |id| ReplicaState::default().with_replica_id(WireBrokerId(id));
+        let partition = PartitionData::default()
+            .with_leader_id(WireBrokerId(1))
+            .with_leader_epoch(1)
+            .with_current_voters([1, 2, 3].map(replica).into())
+            .with_observers(vec![replica(observer)]);
+        let topic = TopicData::default().with_partitions(vec![partition]);
+        let response = DescribeQuorumResponse::default().with_topics(vec![topic]);
+        let messages = messages(1, &DescribeQuorumRequest::default(), Some(response));
+
+        let register = crate::invariants::fixture::register;
+        let cluster = quorum().record(register(3)).record(register(4));
+        cluster.receive(1, 0, Plane::Controller, &messages).complete(1, &messages).verdict
+    };
+    assert_eq!(describe(4), Ok(()));
+    assert_violation(describe(3), "but its log lists");
+    assert_violation(describe(5), "but its log lists");
+}
