@@ -38,8 +38,9 @@ use super::ReferenceModel;
 use crate::event::{ClusterEvent, RequestId};
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
 use crate::ledger::{BatchContents, Exemption, ServedRequest};
+use crate::time::SimTime;
 use answers::OwedAnswer;
-use broker_events::{GroupOperationEvent, OffsetsAction, ReplicaEvent};
+use broker_events::{DirectoryAction, GroupOperationEvent, OffsetsAction, ReplicaEvent};
 use classic::ClassicGroup;
 use collections::{SortedMap, SortedSet};
 use consumer::KnownTopics;
@@ -92,6 +93,8 @@ struct Coordinator {
     settings: Option<Settings>,
     /// The answers to the requests that have reached their group, and have no response yet.
     answers: SortedMap<RequestId, OwedAnswer>,
+    /// Until when a move between log directories has frozen each log. Timers wait for that.
+    frozen_until: SortedMap<TopicPartition, SimTime>,
 }
 
 /// The groups of one partition of `__consumer_offsets`.
@@ -421,7 +424,7 @@ impl Coordinator {
         self.shards.get_mut(&TopicPartition { topic_id: topic.id, partition })
     }
 
-    /// Follows the broker's metadata, its loads and its transaction markers.
+    /// Follows the broker's metadata, its loads, its transaction markers and its frozen logs.
     fn follow(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>, event: &ReplicaEvent) {
         match event {
             ReplicaEvent::MetadataImage { .. } | ReplicaEvent::MetadataSnapshot { .. } => {
@@ -442,6 +445,12 @@ impl Coordinator {
                 if let Some(shard) = self.shards.get_mut(partition) {
                     shard.apply(&BatchContents::Marker(producer.id, *result));
                 }
+            }
+            ReplicaEvent::Directory { partition, action: DirectoryAction::Frozen } => {
+                self.frozen_until.insert(*partition, SimTime::NEVER);
+            }
+            ReplicaEvent::Directory { partition, action: DirectoryAction::Unfrozen } => {
+                self.frozen_until.insert(*partition, ledger.now);
             }
             _ => {}
         }

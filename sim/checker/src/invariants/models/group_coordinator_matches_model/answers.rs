@@ -30,6 +30,8 @@ pub(super) const APIS: [ApiKey; 5] =
 pub(super) const LEAVE_LIST_SINCE: i16 = 3;
 /// The first version of JoinGroup with instance ids (KIP-345).
 const JOIN_INSTANCES_SINCE: i16 = 5;
+/// The first version of JoinGroup that returns the protocol type (KIP-559).
+const JOIN_PROTOCOL_TYPE_SINCE: i16 = 7;
 /// The first version of SyncGroup that must name the protocol (KIP-559).
 const SYNC_PROTOCOL_SINCE: i16 = 5;
 
@@ -56,6 +58,7 @@ pub(super) struct Generation {
     pub number: i32,
     pub member: MemberId,
     pub leader: MemberId,
+    pub protocol_type: String,
     pub protocol: String,
     /// The members with their metadata, if the leader gets the response.
     pub members: Vec<(MemberId, Option<InstanceId>, Bytes)>,
@@ -150,23 +153,44 @@ impl OwedAnswer {
 
 impl GroupAnswer {
     fn check_contents(&self, served: &ServedRequest) -> Result<(), String> {
-        let synced = || &served.response::<SyncGroupRequest>().expect("the answer is that of a SyncGroup").assignment;
         match self {
             Self::Held | Self::Code(_) => Ok(()),
             Self::Joined(generation) => generation.check(served),
-            Self::Synced(assignment) => require_equal("returned the assignment", synced(), assignment),
-            Self::SyncedPartitions(partitions) => {
-                require_equal("returned the assignment", decode_assignment(synced()).as_ref(), Ok(partitions))
+            Self::Synced(assignment) => {
+                require_equal("returned the assignment", synced_assignment(served)?, assignment)
             }
+            Self::SyncedPartitions(partitions) => require_equal(
+                "returned the assignment",
+                decode_assignment(synced_assignment(served)?).as_ref(),
+                Ok(partitions),
+            ),
             Self::Left(_) if served.version() < LEAVE_LIST_SINCE => Ok(()),
-            Self::Left(codes) => {
-                let response = served.response::<LeaveGroupRequest>().expect("the answer is that of a LeaveGroup");
-                let returned = response.members.iter().map(|member| ErrorCode::from_wire(member.error_code));
-                require_equal("returned for its members", &returned.collect(), codes)
-            }
+            Self::Left(codes) => check_departures(served, codes),
             Self::Reconciled(reconciliation) => reconciliation.check(served),
         }
     }
+}
+
+/// Returns the assignment of a successful SyncGroup. Its response must repeat the protocol of its request, which the group
+/// has accepted (KIP-559).
+fn synced_assignment(served: &ServedRequest) -> Result<&Bytes, String> {
+    let request = served.request::<SyncGroupRequest>().expect("the answer is that of a SyncGroup");
+    let response = served.response::<SyncGroupRequest>().expect("the request has succeeded");
+    let sent = (&request.protocol_type, &request.protocol_name);
+    require_equal("returned the protocol", (&response.protocol_type, &response.protocol_name), sent)?;
+    Ok(&response.assignment)
+}
+
+/// Checks that a LeaveGroup response repeats the ids of its request, each with its code.
+fn check_departures(served: &ServedRequest, codes: &[ErrorCode]) -> Result<(), String> {
+    let request = served.request::<LeaveGroupRequest>().expect("the answer is that of a LeaveGroup");
+    let response = served.response::<LeaveGroupRequest>().expect("the request has succeeded");
+    let named = request.members.iter().zip(codes);
+    let expected = named.map(|(member, code)| (&member.member_id, &member.group_instance_id, *code));
+    let results = response.members.iter();
+    let returned =
+        results.map(|member| (&member.member_id, &member.group_instance_id, ErrorCode::from_wire(member.error_code)));
+    require_equal::<Vec<_>>("returned for its members", returned.collect(), expected.collect())
 }
 
 impl Generation {
@@ -176,6 +200,9 @@ impl Generation {
         require_equal("returned the member id", response.member_id.as_str(), &self.member)?;
         require_equal("returned the leader", response.leader.as_str(), &self.leader)?;
         require_equal("returned the protocol", response.protocol_name.as_deref(), Some(&self.protocol))?;
+        if served.version() >= JOIN_PROTOCOL_TYPE_SINCE {
+            require_equal("returned the protocol type", response.protocol_type.as_deref(), Some(&self.protocol_type))?;
+        }
         require_equal("returned skip_assignment", response.skip_assignment, self.skips_assignment)?;
 
         let has_instances = served.version() >= JOIN_INSTANCES_SINCE;

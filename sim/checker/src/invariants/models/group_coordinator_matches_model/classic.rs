@@ -286,6 +286,7 @@ impl ClassicGroup {
             number: self.generation,
             member: id.clone(),
             leader: self.leader.clone().unwrap_or_default(),
+            protocol_type: self.protocol_type.clone(),
             protocol: self.protocol.clone().unwrap_or_default(),
             members,
             skips_assignment: false,

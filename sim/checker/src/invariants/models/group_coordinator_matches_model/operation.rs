@@ -232,9 +232,13 @@ impl GroupOperation<'_> {
     fn replace_empty_group(&mut self, join: &JoinFields<'_>) -> Result<(), String> {
         *self.classic_mut() = ClassicGroup::stable(0, CONSUMER, Default::default());
         let empty = self.classic().stored();
+        // A log that has lost a batch can have left the session of an assignment without a member.
+        let former_timers = std::mem::take(&mut self.live.timers);
         self.join_classic_group(join)?;
         if self.classic().is_in_use() {
             self.record = Some(empty);
+        } else {
+            self.live.timers = former_timers;
         }
         Ok(())
     }

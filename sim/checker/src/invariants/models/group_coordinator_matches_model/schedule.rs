@@ -16,6 +16,7 @@ use crate::{
     event::RequestId,
     invariants::liveness::overdue,
     ledger::{Exemption, Ledger, ServedRequest},
+    time::SimTime,
 };
 use collections::{SortedMap, SortedSet};
 use groups::{decision::GroupDecision, ids::GroupId, record::Record, shard::GroupType};
@@ -108,7 +109,9 @@ impl Coordinator {
             Announcement::Postponement => OperationCause::Postponement,
             Announcement::StoppedAtRegex => OperationCause::Other,
         };
-        shard.check_punctuality(ledger, ended, cause)?;
+        let frozen_until = self.frozen_until.get(&ended.partition).copied().unwrap_or(SimTime::START);
+        shard.check_punctuality(ledger, ended, frozen_until)?;
+        shard.follow_postponement(ledger, ended, cause)?;
 
         let settings = self.settings.get_or_insert_with(|| Settings::new(ledger, &self.image, ended.node));
         let mut surroundings =
@@ -147,34 +150,45 @@ fn actor(ended: EndedOperation<'_>, cause: OperationCause<'_>) -> String {
 }
 
 impl Shard {
-    /// Checks that no timer is overdue, and that a postponement has a cause.
+    /// Checks that no timer is overdue. One that was started before its clock changed speed is off by the drift.
     fn check_punctuality(
+        &self,
+        ledger: &Ledger,
+        ended: EndedOperation<'_>,
+        frozen_until: SimTime,
+    ) -> Result<(), String> {
+        for (id, live) in &self.live {
+            let Some((deadline, timer)) = live.timers.earliest() else { continue };
+            let due = MonotonicMillis::max(*deadline, self.timers_retry_at);
+            let late_ms = ended.clock.now.0.saturating_sub(due.0);
+            if late_ms <= LATENESS_MAX_MS {
+                continue;
+            }
+
+            let slack_ms = LATENESS_MAX_MS + ledger.clocks.error(ended.node, SimTime::START, ledger.now).drift_ms;
+            let able_since = ledger.health.unhindered_since(ended.node).max(frozen_until);
+            if late_ms > slack_ms && ledger.now > able_since + Duration::from_millis(RETRY_MS + slack_ms) {
+                let group = describe_group(&self.group(id), &live.classic);
+                let what = format!(
+                    "the coordinator on node {} is {late_ms} ms late to end {timer}; {id} is {group}",
+                    ended.node
+                );
+                unless_excused(ledger, self.exemption_for(id), Err(what))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the timers rest if they could not write, and checks that a postponement has a cause.
+    fn follow_postponement(
         &mut self,
         ledger: &Ledger,
         ended: EndedOperation<'_>,
         cause: OperationCause<'_>,
     ) -> Result<(), String> {
-        let now = ended.clock.now;
-        let has_run = || {
-            ledger.now > ledger.health.unhindered_since(ended.node) + Duration::from_millis(RETRY_MS + LATENESS_MAX_MS)
-        };
-        for (id, live) in &self.live {
-            let Some((deadline, timer)) = live.timers.earliest() else { continue };
-            let due = MonotonicMillis::max(*deadline, self.timers_retry_at);
-            if now > due.plus(LATENESS_MAX_MS) && has_run() {
-                let what = format!(
-                    "the coordinator on node {} is {} ms late to end {timer}; {id} is {}",
-                    ended.node,
-                    now.0 - due.0,
-                    describe_group(&self.group(id), &live.classic)
-                );
-                unless_excused(ledger, self.exemption_for(id), Err(what))?;
-            }
-        }
-
         let is_postponed = matches!(cause, OperationCause::Postponement);
         if is_postponed || matches!(cause, OperationCause::Timers) && !ended.is_appended {
-            self.timers_retry_at = now.plus(RETRY_MS);
+            self.timers_retry_at = ended.clock.now.plus(RETRY_MS);
         }
         let leads =
             ledger.metadata.image.partition(ended.partition).is_some_and(|state| state.leader == Some(ended.node));

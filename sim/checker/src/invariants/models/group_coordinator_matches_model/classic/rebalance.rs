@@ -218,7 +218,8 @@ impl GroupOperation<'_> {
     /// A member can send no heartbeats while its request waits (`expireClassicGroupMemberHeartbeat`,
     /// `ClassicGroupMember.hasSatisfiedHeartbeat`).
     fn expire_session(&mut self, id: &MemberId, reason: &'static str) {
-        let member = &self.classic().members[id];
+        // After an excused violation, the model can have the timer of a member that it does not know.
+        let Some(member) = self.classic().members.get(id) else { return };
         if member.is_waiting() && !member.is_new {
             return;
         }

@@ -57,6 +57,7 @@ impl GroupOperation<'_> {
             number: after.member_epoch(&member),
             member,
             leader: MemberId::default(),
+            protocol_type: CONSUMER.to_owned(),
             protocol: join.protocol_names().next().unwrap_or_default().to_owned(),
             members: Vec::new(),
             skips_assignment: false,

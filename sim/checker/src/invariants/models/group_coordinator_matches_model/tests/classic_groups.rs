@@ -1,6 +1,7 @@
 use super::*;
 use crate::event::{ClusterEvent, Impairment};
 use crate::invariants::fixture::{classic_heartbeat, classic_sync};
+use broker_events::DirectoryAction;
 use client::consumer::consumer_protocol::{Subscription, encode_subscription};
 use groups::decision::{Wait, WaitEnd};
 use groups::record::{ClassicGroupValue, ClassicMemberValue};
@@ -97,6 +98,36 @@ fn timers_may_be_late_only_while_their_node_is_hindered() {
     };
     assert_eq!(after_pause(0), Ok(()));
     assert_violation(after_pause(1), "late to end the session of b");
+}
+
+#[test]
+fn timers_wait_for_a_frozen_log_and_may_be_late_by_the_drift_of_their_clock() {
+    let expired = |fixture| expire(fixture, vec![], removal("b", RemovalReason::SessionExpired, 2), 0).verdict;
+    let moved = |action| ReplicaEvent::Directory { partition: STATE_PARTITION, action };
+    let unfrozen =
+        || stable().replica(1, moved(DirectoryAction::Frozen)).wait(9).replica(1, moved(DirectoryAction::Unfrozen));
+    assert_eq!(expired(unfrozen()), Ok(()));
+    assert_violation(expired(unfrozen().wait(1)), "late to end the session of b");
+
+    let fast = || stable().inject(ClusterEvent::ClockSet { broker: 1, offset_ms: 0, rate_ppm: 150_000 });
+    assert_eq!(expired(fast().wait(8)), Ok(()));
+    assert_violation(expired(fast().wait(9)), "late to end the session of b");
+}
+
+#[test]
+fn responses_name_the_protocol_and_the_members_that_leave() {
+    let join = messages(7, &join("b", "orders"), Some(joined("b", 1, &[])));
+    assert_violation(operate(stable(), join, vec![], vec![]).verdict, "returned the protocol type None");
+
+    let sync = SyncGroupRequest::default().with_group_id(readers()).with_member_id("b".into()).with_generation_id(1);
+    let sync = sync.with_protocol_type(Some("consumer".into())).with_protocol_name(Some("range".into()));
+    let sync = messages(5, &sync, Some(SyncGroupResponse::default()));
+    assert_violation(operate(stable(), sync, vec![], vec![]).verdict, "returned the protocol (None, None)");
+
+    let stranger = leave_group_request::MemberIdentity::default().with_member_id("c".into());
+    let leave = LeaveGroupRequest::default().with_group_id(readers()).with_members(vec![stranger]);
+    let leave = messages(3, &leave, Some(LeaveGroupResponse::default()));
+    assert_violation(operate(stable(), leave, vec![], vec![]).verdict, "returned for its members []");
 }
 
 #[test]
