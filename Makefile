@@ -9,7 +9,7 @@ CARGO ?= cargo
 # The recipes look for the programs here, wherever the user's settings put the output of other projects.
 export CARGO_TARGET_DIR = $(CURDIR)/target
 GREGOR = target/debug/gregor
-# `cluster`, `interop`, `upgrade-test` and `sweep` run the development build, or with RELEASE=1 an optimised one.
+# `cluster`, `interop`, `conformance`, `upgrade-test` and `sweep` run the development build, or with RELEASE=1 an optimised one.
 OPTIMISED = $(filter-out 0,$(RELEASE))
 SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
 SIMULATOR = $(if $(OPTIMISED),target/gregor-sim,$(GREGOR))
@@ -39,7 +39,7 @@ IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
 	test-sim-clusters test-crates test-examples test-slow check check-format check-lints dist-image packages draft-release check-packages check-workflows \
-	check-production check-chart check-docs check-alerts deny scenarios sweep score mutants interop calibrate upgrade-test deb \
+	check-production check-chart check-docs check-alerts deny scenarios sweep score mutants interop conformance calibrate upgrade-test deb \
 	book testkit bench bench-partitions bench-cold-reads soak check-bench fmt fix bless verify clean
 
 # A line that starts with `##@` is a heading, and the text after `##` describes a target.
@@ -122,6 +122,9 @@ $(INTEROP_VENV)/installed: tests/interop/python/requirements.txt
 
 interop: $(if $(OPTIMISED),release,build) $(INTEROP_VENV)/installed ## Run real clients and Kafka's tools against real clusters; ONLY='groups and java', WORKERS=3
 	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -k '$(ONLY)' -n $(or $(WORKERS),auto) --dist worksteal
+
+conformance: $(if $(OPTIMISED),release,server) ## Run Apache Kafka's own integration tests on gregor; ONLY=TransactionsTest, ARGS=--resume
+	GREGOR=$(SERVER) tests/conformance/run $(ARGS) $(if $(ONLY),'$(ONLY)')
 
 calibrate: build ## Measure scenarios on Apache Kafka with real clients, and store the outcomes; ONLY=random/
 	tests/calibration/run $(ARGS) $(ONLY)

@@ -71,3 +71,19 @@ jobs:
           echo "$RUNNER_TEMP/servers/bin" >>"$GITHUB_PATH"
       # The checks with network namespaces need root.
       - run: sudo --preserve-env env "PATH=$PATH" make interop
+
+  conformance:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      # The runner has Python, Java and Maven.
+      - run: make conformance
+      - name: Upload the results, and the logs of the tests that failed
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: conformance
+          path: tests/conformance/target/on-gregor
+          if-no-files-found: ignore
