@@ -10,6 +10,8 @@
 //! In a tiered topic the first rule is about the start of both tiers. `offloaded_records_are_stored` says how far a
 //! local log may go beyond it. Disabling tiered storage is a request to delete the records that are only in the store.
 //!
+//! One deletion can have both limits as its cause. A record need not be old if `retention.bytes` remain without it.
+//!
 //! The first broker to delete a record must go by its own `cleanup.policy` and retention limits. The others may follow it
 //! much later, so for them the smallest limits count that the topic has had on any broker. Only records that were
 //! acknowledged with `acks=all` have a known age, and a wrong clock can excuse an early deletion. A request to delete all
@@ -25,7 +27,7 @@ use collections::SortedMap;
 use metadata::config::{ConfigValue, TopicKey, topic_keys};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use protocol::topic_name::SHARE_STATE_TOPIC;
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 use storage::event::{AppendOrigin, LogEvent};
 
 /// How long after it was sent a DeleteRecords request may take effect. The client retries for 10
@@ -114,6 +116,25 @@ impl Retention {
             limits.into_iter().filter_map(|limit| u64::try_from(limit).ok()).min()
         });
         Self { ms: ms.filter(|ms| is_possible_age(ledger, *ms)), bytes }
+    }
+
+    /// Returns the offset below which `retention.bytes` alone lets a replica delete, if it has `kept_bytes` from `to` on.
+    fn end_of_excess(
+        self,
+        ledger: &Ledger,
+        broker: BrokerId,
+        tp: TopicPartition,
+        (to, kept_bytes): (Offset, u64),
+    ) -> Offset {
+        let Some((limit, replica)) = self.bytes.zip(ledger.nodes.replica(broker, tp)) else { return Offset::ZERO };
+        let mut bytes = kept_bytes;
+        for batch in replica.log.between(Offset::ZERO, to).iter().rev() {
+            bytes += ledger.written.get(tp, batch).map_or(0, |written| written.header.size() as u64);
+            if bytes >= limit {
+                return batch.base_offset;
+            }
+        }
+        Offset::ZERO
     }
 
     /// Returns why retention does not permit a deletion that leaves `kept_bytes` and whose newest record is
@@ -205,12 +226,13 @@ impl DeletionIsAllowed {
         if is_first {
             self.max_deleted.insert(tp, to);
         }
-        let youngest = self.youngest_deleted(ledger, broker, tp, to);
+        let retention = Retention::smallest(ledger, tp.topic_id, is_first.then_some(broker));
+        let from = retention.end_of_excess(ledger, broker, tp, (to, kept_bytes));
+        let youngest = self.youngest_deleted(ledger, broker, tp, from..to);
         // The share coordinator requests the deletions of its own topic.
         if requested || ledger.metadata.image.topic(tp.topic_id).is_none_or(|topic| &*topic.name == SHARE_STATE_TOPIC) {
             return Ok(());
         }
-        let retention = Retention::smallest(ledger, tp.topic_id, is_first.then_some(broker));
         let forbids = |age_ms| retention.forbids(is_first.then_some(kept_bytes), age_ms);
         let is_clock_error = || forbids(youngest.map(|(age_ms, error_ms)| age_ms + error_ms)).is_none();
         match forbids(youngest.map(|(age_ms, _)| age_ms)) {
@@ -255,7 +277,7 @@ impl DeletionIsAllowed {
         ledger: &Ledger,
         broker: BrokerId,
         tp: TopicPartition,
-        to: Offset,
+        Range { start: from, end: to }: Range<Offset>,
     ) -> Option<(u64, u64)> {
         let kept = self.kept.entry(tp).or_default();
         // A replica that has not yet learnt of an unclean election has other, older records at the same offsets.
@@ -274,7 +296,7 @@ impl DeletionIsAllowed {
             deleted.retain(|offset, _| !history.is_record_removed(*offset));
         }
         let exempt = self.deleted_by_wrong_clock.get(&tp).copied().unwrap_or_default();
-        let sent_at = deleted.range(exempt..).map(|(_, sent_at)| *sent_at).max();
+        let sent_at = deleted.range(exempt.max(from)..).map(|(_, sent_at)| *sent_at).max();
         let own_ms = match self.started_with_wrong_clock.get(&broker.0) {
             Some(started_at) => ledger.clocks.error(broker, *started_at, ledger.now).ahead_ms,
             None => ledger.clocks.error(broker, SimTime::START, ledger.now).drift_ms,
@@ -411,7 +433,7 @@ impl Check for DeletionIsAllowed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assert_violation, elected, orders, orders_name};
+    use crate::invariants::fixture::{Fixture, assert_violation, elected, orders, orders_name, timed_batch};
     use metadata::record::ConfigResource;
     use metadata::record::Record;
 
@@ -459,6 +481,19 @@ mod tests {
         // A follower has different segment boundaries.
         assert_eq!(deletes(1000).log(2, leaves(1, 0)).verdict, Ok(()));
         assert_violation(deletes(1000).log(2, leaves(2, 0)).verdict, "only 0 bytes remain");
+    }
+
+    #[test]
+    fn young_record_may_go_with_old_ones_only_if_it_exceeds_retention_bytes() {
+        let deletes = |limit: usize| {
+            let fixture = Fixture::new(INVARIANT).timed_log(&[0, 0, 0], 3).invoked(1).wait(6).invoked(2);
+            let delayed = fixture.acknowledged(2, 0).acknowledged(1, 1);
+            let limited = delayed.record(retention("retention.bytes", &limit.to_string()));
+            limited.record(retention("retention.ms", "5000")).log(1, leaves(2, 0)).verdict
+        };
+        let batch_bytes = timed_batch(0, 0).len();
+        assert_eq!(deletes(batch_bytes), Ok(()));
+        assert_violation(deletes(batch_bytes + 1), "old and retention.ms is 5000");
     }
 
     #[test]
