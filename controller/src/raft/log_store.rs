@@ -96,9 +96,7 @@ impl State {
             let applied = self.contents.apply(frame);
             assert!(applied.is_ok(), "openraft issued an inconsistent log write: {applied:?}");
         }
-        self.active.file.append(&bytes).inspect_err(|error| self.failed = Some(error.to_string()))?;
-        self.active.written_bytes += bytes.len() as u64;
-        Ok(())
+        self.active.append(&bytes).inspect_err(|error| self.failed = Some(error.to_string()))
     }
 }
 

@@ -80,6 +80,8 @@ pub struct ActiveSegment {
     pub written_bytes: u64,
     /// The number of bytes known to be synced.
     pub durable_bytes: u64,
+    /// The bytes from `durable_bytes` on, if they must be written again before anything is appended.
+    stale_tail: Option<Vec<u8>>,
     /// The highest entry index in the segment.
     pub last_index: Option<u64>,
 }
@@ -167,12 +169,10 @@ impl SegmentDirectory {
                 );
                 file.truncate(valid_bytes as u64)?;
             }
-            self.rewrite_tail(*last, &file)?;
-            file.sync().await?;
+            let active = self.resume_segment(segment, file, valid_bytes)?;
+            active.file.sync().await?;
             self.sync().await?;
-            let bytes = valid_bytes as u64;
-            let SealedSegment { ordinal, last_index } = segment;
-            ActiveSegment { ordinal, file, written_bytes: bytes, durable_bytes: bytes, last_index }
+            active
         };
         contents.check_complete().map_err(inconsistent)?;
         // Delete only after the check: if the gap is a lost segment, these files hold the only copy of their entries.
@@ -180,12 +180,38 @@ impl SegmentDirectory {
         Ok(RecoveredLog { contents, active, sealed })
     }
 
-    /// Writes the frames again that are not known to be synced. After a failed fsync of the previous process, the kernel
-    /// still serves them from its cache, but no later fsync writes them (Rebello et al., 2020).
-    fn rewrite_tail(&self, ordinal: u64, file: &File) -> io::Result<()> {
-        let bytes = self.disk.read(&self.file(ordinal))?;
-        let from = frames::known_durable_bytes(&bytes).min(bytes.len());
-        file.write_at(&bytes[from..], from as u64)
+    /// Makes the last segment the active one, and writes the frames again that are not known to be synced. After a failed
+    /// fsync of the previous process, the kernel still serves them from its cache, but no later fsync writes them (Rebello et
+    /// al., 2020). On a full disk that waits for the first append.
+    fn resume_segment(
+        &self,
+        segment: SealedSegment,
+        file: File,
+        valid_bytes: usize,
+    ) -> Result<ActiveSegment, LogOpenError> {
+        let SealedSegment { ordinal, last_index } = segment;
+        let mut bytes = self.disk.read(&self.file(ordinal))?;
+        // The kernel may have dropped such a page since the replay.
+        let position = frames::scan(&bytes).valid_bytes;
+        if position != valid_bytes {
+            return Err(LogOpenError::Corrupt { file: self.file(ordinal), position });
+        }
+
+        let durable_bytes = frames::known_durable_bytes(&bytes).min(valid_bytes);
+        let mut active = ActiveSegment {
+            ordinal,
+            file,
+            written_bytes: valid_bytes as u64,
+            durable_bytes: durable_bytes as u64,
+            stale_tail: Some(bytes.split_off(durable_bytes)),
+            last_index,
+        };
+        match active.rewrite_stale_tail() {
+            Ok(()) => active.durable_bytes = active.written_bytes,
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
+            Err(error) => return Err(error.into()),
+        }
+        Ok(active)
     }
 
     /// Durably records that a segment exists. Called before any write to it is acknowledged, because the other segments
@@ -266,7 +292,14 @@ impl SegmentDirectory {
         file.sync().await?;
         self.sync().await?;
         let length = bytes.len() as u64;
-        Ok(ActiveSegment { ordinal, file, written_bytes: length, durable_bytes: length, last_index: None })
+        Ok(ActiveSegment {
+            ordinal,
+            file,
+            written_bytes: length,
+            durable_bytes: length,
+            stale_tail: None,
+            last_index: None,
+        })
     }
 
     /// Deletes segments, oldest first, and syncs the directory.
@@ -285,6 +318,25 @@ impl SegmentDirectory {
 }
 
 impl ActiveSegment {
+    /// Appends frames.
+    ///
+    /// # Errors
+    /// If a disk operation fails.
+    pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.rewrite_stale_tail()?;
+        self.file.append(bytes)?;
+        self.written_bytes += bytes.len() as u64;
+        Ok(())
+    }
+
+    fn rewrite_stale_tail(&mut self) -> io::Result<()> {
+        if let Some(tail) = &self.stale_tail {
+            self.file.write_at(tail, self.written_bytes - tail.len() as u64)?;
+        }
+        self.stale_tail = None;
+        Ok(())
+    }
+
     /// Returns the metadata to keep for this segment after it rolls.
     pub fn seal(&self) -> SealedSegment {
         SealedSegment { ordinal: self.ordinal, last_index: self.last_index }
