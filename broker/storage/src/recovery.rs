@@ -141,13 +141,14 @@ pub(crate) async fn open(
     now: WallMillis,
 ) -> Result<Log, LogError> {
     let partition = read_partition_metadata(disk, directory)?;
+    sync_snapshot_at_start(disk, directory, recovery, log_start_offset).await?;
     let task_disk = disk.clone();
     let name = directory.to_owned();
     let loading =
         move || load(|| LogLoader::new((&task_disk, &name), partition, &config, (recovery, log_start_offset), now));
     // Loading is I/O-heavy, so it runs on a blocking thread. A panic there must not take the log directory offline.
     let failed = |error: io::Error| LogError::Malformed { path: directory.to_owned(), reason: error.to_string() };
-    let LoadedLog { log, dir_changed, torn, torn_from, has_lost_start } =
+    let LoadedLog { log, dir_changed, torn, torn_from, has_lost_start, was_unrecovered } =
         runtime::task::blocking(loading).await.map_err(failed)??;
 
     // A crashed process may have created or deleted files without an fsync of the directory. A power loss could then
@@ -176,6 +177,10 @@ pub(crate) async fn open(
     if log.durability.has_aux_files_below_recovery_point() {
         log.durability.task(SyncPlan { aux_files: true, dir: true, ..SyncPlan::default() }).await?;
     }
+    if was_unrecovered {
+        Marker::Unrecovered.remove(disk, directory)?;
+        disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
+    }
     if has_lost_start {
         // A log without batches has no leader epochs, and needs the file too.
         log.store_epochs();
@@ -188,6 +193,29 @@ pub(crate) async fn open(
     }
     emit_opened(&log, truncated_bytes);
     Ok(log)
+}
+
+/// Syncs the producer snapshot at the log start offset, for which recovery deletes the segments below it. The log may have
+/// rolled there after its last flush.
+async fn sync_snapshot_at_start(
+    disk: &Disk,
+    directory: &str,
+    recovery: RecoveryMode,
+    start: Offset,
+) -> Result<(), LogError> {
+    let is_flushed = match recovery {
+        RecoveryMode::Clean => true,
+        RecoveryMode::Unclean { recovery_point } => start < recovery_point,
+        RecoveryMode::UnknownRecoveryPoint => false,
+    };
+    let path = format!("{}.snapshot", stem(directory, start));
+    if is_flushed || start == Offset::ZERO || !disk.exists(&path) {
+        return Ok(());
+    }
+
+    let failed = |error| LogError::io("sync", &path, error);
+    disk.open(&path, OpenMode::Existing).map_err(failed)?.sync().await.map_err(failed)?;
+    disk.sync_directory(directory).await.map_err(failed)
 }
 
 /// Opens the closed copy that has just taken the name of `old`. Blocks.
@@ -314,6 +342,8 @@ struct LoadedLog {
     log: Log,
     /// Whether the leader epoch checkpoint no longer shows that records were deleted, and so cannot wait for a flush.
     has_lost_start: bool,
+    /// Whether [`Marker::Unrecovered`] is to be removed, once the rebuilt files are synced.
+    was_unrecovered: bool,
     dir_changed: bool,
     torn: Vec<(Offset, u64)>,
     torn_from: Offset,
@@ -400,7 +430,9 @@ impl LogLoader {
         let has_lost_start = stored.is_none() && bases[0] > Offset::ZERO;
         let mut log = self.take_log(&stored.unwrap_or_default());
         self.restore_derived_state(&mut log, scans_all)?;
-        Ok(LoadedLog { log, dir_changed: self.dir_changed, torn: self.torn, torn_from: self.torn_from, has_lost_start })
+        let was_unrecovered = self.has(Marker::Unrecovered) && !log.is_read_only;
+        let Self { dir_changed, torn, torn_from, .. } = self;
+        Ok(LoadedLog { log, dir_changed, torn, torn_from, has_lost_start, was_unrecovered })
     }
 
     /// Moves the segments into a log that has no producer state yet.
@@ -459,10 +491,6 @@ impl LogLoader {
         if !self.is_clean {
             log.include_last_snapshots_in_next_flush(self.recovery_point)?;
         }
-        if self.has(Marker::Unrecovered) {
-            Marker::Unrecovered.remove(&self.disk, &self.directory)?;
-            self.dir_changed = true;
-        }
         // The index files of a lost segment may be all that tells it from an offset gap.
         let is_evidence = |base| base >= self.lost_below && log.damage().iter().any(|damage| damage.contains(&base));
         self.orphans.retain(|(base, _)| !is_evidence(*base));
@@ -470,13 +498,9 @@ impl LogLoader {
     }
 
     /// Deletes the segments that lie entirely below the log start offset. A log may roll at that offset after it was
-    /// checkpointed. Unless the snapshot of that roll is known to be durable, the segment before it stays until retention
-    /// has synced the snapshot. So does one whose snapshot is unreadable, to be replayed.
+    /// checkpointed. If a power loss took the snapshot of that roll, the segment before it stays, to be replayed.
     fn drop_deleted(&mut self, bases: &mut Vec<Offset>, log_start_offset: Offset) -> Result<(), LogError> {
         let mut count = bases.windows(2).take_while(|pair| pair[1] <= log_start_offset).count();
-        if count > 0 && bases[count] == log_start_offset && !self.is_flushed_past(log_start_offset) {
-            count -= 1;
-        }
         while count > 0 && read_snapshot((&self.disk, &self.directory), bases[count], &self.config, self.now)?.is_none()
         {
             count -= 1;
@@ -489,7 +513,7 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Returns whether the indexes and the producer snapshot that a roll at `base` wrote are durable. At the recovery point
+    /// Returns whether the indexes that a roll at `base` wrote are durable. At the recovery point
     /// itself they may not be, because the log can have rolled after its last flush.
     fn is_flushed_past(&self, base: Offset) -> bool {
         self.is_clean || base < self.recovery_point

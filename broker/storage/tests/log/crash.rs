@@ -424,6 +424,27 @@ fn recovery_deletes_no_segment_for_snapshot_that_is_not_synced() {
 }
 
 #[test]
+fn recovery_keeps_producers_when_only_some_deleted_segments_come_back() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, tiny_config()).await;
+        for sequence in 0..3 {
+            leader_append(&mut log, producer_batch((7, 0, sequence), 1, 1_000), 0).expect("disk is healthy");
+            assert!(log.roll(NOW).expect("disk is healthy"));
+        }
+        close(log).await;
+        for base in [1, 2] {
+            disk.remove_file(&format!("{DIRECTORY}/{base:020}.log")).expect("disk is healthy");
+        }
+
+        let start = (RecoveryMode::Unclean { recovery_point: Offset(1) }, Offset(3));
+        let log = Log::open_from(&disk, DIRECTORY, tiny_config(), start, NOW).await.expect("log should open");
+        assert!(!log.is_damaged());
+        assert_eq!(log.log_end_offset(), Offset(3));
+        assert!(log.producers().get(ProducerId(7)).is_some());
+    });
+}
+
+#[test]
 fn truncated_segments_stay_deleted_after_process_crash_and_power_loss() {
     for seed in 0..40 {
         simulated(seed, |disk, device| async move {
