@@ -69,7 +69,7 @@ impl AppendModel {
         let end = state.log_end_offset;
         let first_snapshot = match state.after {
             _ if is_damaged(ledger, replica) => return Ok(()),
-            Rewrite::Compaction | Rewrite::Deletion | Rewrite::IndexRepair => return Ok(()),
+            Rewrite::Compaction | Rewrite::Deletion | Rewrite::IndexRepair => end.plus(1),
             Rewrite::Roll | Rewrite::Seeding => end,
             Rewrite::Opening | Rewrite::Truncation | Rewrite::Replacement => Offset::ZERO,
         };
@@ -79,10 +79,16 @@ impl AppendModel {
             if offset < first_snapshot || log.corrupted.contains(&file.name) {
                 continue;
             }
-            // A power loss may have torn a snapshot, which the log then ignores too.
-            if let Ok(stored) = storage::ProducerState::decode_snapshot(&file.bytes, offset, WallMillis(0), i64::MAX) {
-                self.judge_state(ledger, now, replica, &stored)
-                    .map_err(|what| format!("its snapshot at {offset} {what}"))?;
+            match storage::ProducerState::decode_snapshot(&file.bytes, offset, WallMillis(0), i64::MAX) {
+                Ok(stored) => {
+                    self.judge_state(ledger, now, replica, &stored)
+                        .map_err(|what| format!("its snapshot at {offset} {what}"))?;
+                }
+                Err(error) if matches!(state.after, Rewrite::Roll | Rewrite::Seeding) => {
+                    return Err(format!("its new snapshot at {offset} is unreadable: {error}"));
+                }
+                // A power loss may have torn an older one, which the log then ignores too.
+                Err(_) => {}
             }
         }
         Ok(())

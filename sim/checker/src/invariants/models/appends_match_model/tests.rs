@@ -286,6 +286,19 @@ fn rewritten_state_and_each_snapshot_match_batches_below_them() {
 }
 
 #[test]
+fn producers_survive_deletion_and_new_snapshot_is_readable() {
+    let verdict = |after, producers| {
+        let state = DerivedState { after, log_end_offset: Offset(7), segments: Vec::new(), producers };
+        let log = directory(&[synced("7.snapshot", vec![0; 4])]);
+        written().inspect(1, &Inspection::RewrittenLog { in_use: Some(orders()), state, log }).verdict
+    };
+    assert_eq!(verdict(Rewrite::Deletion, replayed(0..7)), Ok(()));
+    assert_violation(verdict(Rewrite::Deletion, replayed(3..7)), "it has forgotten the batch at offset 2");
+    assert_eq!(verdict(Rewrite::Opening, replayed(0..7)), Ok(()));
+    assert_violation(verdict(Rewrite::Roll, replayed(0..7)), "its new snapshot at 7 is unreadable");
+}
+
+#[test]
 fn new_leader_must_retain_last_five_batches() {
     let verdict = |first_replayed: i32| {
         let state = replayed(first_replayed..7);
