@@ -59,8 +59,10 @@ enum Condition {
     /// This outcome is above 0.
     Outcome(OutcomeName),
     /// Nothing is lost, in the whole run or under a limit that covers a producer without `acks=all`. The difference
-    /// concerns only the topics of such producers in which a leader has crashed.
-    NoLossWithWeakAcks,
+    /// concerns only the topics of such producers. With `after_crash`, a leader of that topic must have crashed too.
+    NoLossWithWeakAcks {
+        after_crash: bool,
+    },
     /// The scenario describes an older version than this.
     Before(KafkaVersion),
     In(Situation),
@@ -84,8 +86,8 @@ impl Condition {
                 times_ms.any(|time_ms| time_ms < scenario.duration.0.as_millis())
             }
             Self::Outcome(name) => run.outcomes.get(*name) > Some(0),
-            Self::NoLossWithWeakAcks => {
-                scenario.exposed_producers(run).any(|load| scenario.was_spared(Lost, load, run))
+            Self::NoLossWithWeakAcks { after_crash } => {
+                scenario.exposed_producers(run, *after_crash).any(|load| scenario.was_spared(Lost, load, run))
             }
             Self::Before(version) => scenario.cluster.kafka_version() < *version,
             Self::In(situation) => situation.holds(scenario, run),
@@ -100,7 +102,7 @@ impl Condition {
             Self::Property(names) => format!("`{}` is set", names.join("` or `")),
             Self::Elapses(config) => format!("`{config}` is shorter than the run"),
             Self::Outcome(name) => format!("`{}` is above 0", name.key()),
-            Self::NoLossWithWeakAcks => "`lost` is 0".into(),
+            Self::NoLossWithWeakAcks { .. } => "`lost` is 0".into(),
             Self::Before(version) => format!("`kafka` is below {version}"),
             Self::In(situation) => situation.describe().into(),
             Self::Tiered => "a topic has `remote.storage.enable`".into(),
@@ -132,9 +134,10 @@ impl Scenario {
         imitates_kafka && conditions.iter().all(|condition| condition.holds(self, run))
     }
 
-    /// Returns the workloads that produce without `acks=all`, to a topic in which a leader may have crashed.
-    fn exposed_producers<'a>(&'a self, run: &'a RunFacts) -> impl Iterator<Item = &'a Workload> {
-        let is_exposed = |load: &Workload| !run.topics_without_leader_crash.contains(load.topic());
+    /// Returns the workloads that produce without `acks=all`; with `after_crash`, to a topic in which a leader may have
+    /// crashed.
+    fn exposed_producers<'a>(&'a self, run: &'a RunFacts, after_crash: bool) -> impl Iterator<Item = &'a Workload> {
+        let is_exposed = move |load: &Workload| !after_crash || !run.topics_without_leader_crash.contains(load.topic());
         let producers = self.workloads.iter().filter(move |load| load.kind().produces() && is_exposed(load));
         producers.filter(|load| load.options(self.cluster.defaults).producer().acks != Acks::All)
     }
@@ -147,8 +150,9 @@ impl Scenario {
                 continue;
             }
             let question = OpenQuestion::new(id, row.explain(), remedy).about(outcomes);
-            let could_miss = if when.iter().any(|condition| matches!(condition, Condition::NoLossWithWeakAcks)) {
-                let mut topics = self.exposed_producers(run).flat_map(Workload::topics);
+            let weak_acks = when.iter().find(|condition| matches!(condition, Condition::NoLossWithWeakAcks { .. }));
+            let could_miss = if let Some(Condition::NoLossWithWeakAcks { after_crash }) = weak_acks {
+                let mut topics = self.exposed_producers(run, *after_crash).flat_map(Workload::topics);
                 topics.any(|topic| !self.limited_values(Lost, topic, None, run).is_empty())
             } else {
                 self.could_miss(outcomes, bound_ms, &run.outcomes)

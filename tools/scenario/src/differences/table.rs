@@ -501,7 +501,7 @@ pub(super) const ALL: &[Difference] = &[
         kafka: "loses the records that they have not fetched yet, more of them under load",
         treatment: Kinder {
             id: crate::advice::UNREPLICATED_RECORDS,
-            when: &[In(Situation::LeaderCrashWithWeakAcks), NoLossWithWeakAcks],
+            when: &[In(Situation::LeaderCrashWithWeakAcks), NoLossWithWeakAcks { after_crash: true }],
             outcomes: &[Lost],
             bound_ms: None,
             remedy: "set acks=all, or expect lost = \"any\"",
@@ -558,7 +558,7 @@ pub(super) const ALL: &[Difference] = &[
                 In(Situation::ZooKeeper),
                 In(Situation::WeakAcks),
                 Fault(&[FaultKind::Isolate, FaultKind::Partition, FaultKind::HeartbeatCut, FaultKind::Pause]),
-                NoLossWithWeakAcks,
+                NoLossWithWeakAcks { after_crash: false },
             ],
             outcomes: &[Lost],
             bound_ms: None,

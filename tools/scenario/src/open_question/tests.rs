@@ -179,6 +179,18 @@ fn leader_crash_with_weak_acks_is_open_only_for_topic_of_that_leader() {
 }
 
 #[test]
+fn lost_zookeeper_session_with_weak_acks_is_open_without_a_crash() {
+    let text = "title = 't'\nduration = '9s'\ntopic = [{ name = 'a' }]
+                cluster = { defaults = 'kafka', kafka = '3.6', zookeeper = true }
+                workload = [{ kind = 'produce', topic = 'a', properties.acks = 1 }]";
+    let mut run = run_with(FaultKind::Isolate, &[]);
+    run.outcomes.lost = Some(0);
+    run.topics_without_leader_crash.insert("a".to_owned());
+    let questions = Scenario::parse(text).unwrap().questions_about(&run);
+    assert!(questions.open.iter().any(|question| question.id == "zookeeper-session"));
+}
+
+#[test]
 fn idle_fault_is_open_unless_optional() {
     let run = RunFacts { idle_steps: [(0, "of this")].into_iter().collect(), ..RunFacts::default() };
     let step = |optional| format!("timeline = [{{ at = '1s', fault = 'kill', node = 1, optional = {optional} }}]");
