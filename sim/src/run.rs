@@ -352,6 +352,7 @@ impl Runner {
 
     /// Like [`Self::repair`], and reports to the invariants that no fault will follow.
     async fn heal(&mut self) -> Result<(), String> {
+        self.cluster.shared().borrow_mut().meter.end_timeline();
         self.repair().await?;
         observe::emit(|| ClusterEvent::Healed);
         Ok(())

@@ -146,6 +146,13 @@ pub struct OutcomeMeter {
 }
 
 impl OutcomeMeter {
+    /// Records that the timeline has ended. The members that its faults have stopped now start again.
+    pub fn end_timeline(&mut self) {
+        for reads in self.readers.applications.values_mut() {
+            reads.ownership.end_timeline();
+        }
+    }
+
     /// Records an event, if it belongs to the client history.
     pub fn observe(&mut self, at: u64, event: &dyn Any) {
         if let Some(event) = event.downcast_ref() {

@@ -156,6 +156,8 @@ pub(super) struct GroupOwnership {
     stopped_at: Option<u64>,
     /// Whether a partition had no owner at that time, and has got one since.
     was_completed_late: bool,
+    /// The processes that were running when the timeline ended. Others return only because their fault ends with it.
+    running_at_end: Option<SortedSet<u32>>,
 }
 
 impl GroupOwnership {
@@ -163,6 +165,19 @@ impl GroupOwnership {
     pub fn subscribe(&mut self, at: u64, process: u32, topic: &str) {
         let process = self.processes.entry(ClientEvent::process_of(process)).or_default();
         process.topics.entry(topic.into()).or_insert(at);
+    }
+
+    /// Records that the timeline has ended.
+    pub fn end_timeline(&mut self) {
+        let running = self.processes.iter().filter(|(_, process)| process.is_running());
+        self.running_at_end = Some(running.map(|(number, _)| *number).collect());
+    }
+
+    /// Returns whether a process has come back after the timeline, and has no partition yet.
+    fn is_returning(&self, process: u32) -> bool {
+        let mut holders = self.partitions.values().filter_map(|history| history.holder);
+        self.running_at_end.as_ref().is_some_and(|running| !running.contains(&process))
+            && holders.all(|holder| ClientEvent::process_of(holder.reader) != process)
     }
 
     /// Records an action of a member.
@@ -306,8 +321,11 @@ impl GroupOwnership {
     /// Returns the most partitions that a member has more than another one which subscribes to one of their topics, as
     /// KIP-54 defines balance. Returns `None` if the group has no member, or has not completed its last rebalance.
     fn imbalance(&self) -> Option<u64> {
-        let running: Vec<(&u32, &MemberProcess)> =
-            self.processes.iter().filter(|(_, process)| process.is_running()).collect();
+        let running: Vec<(&u32, &MemberProcess)> = self
+            .processes
+            .iter()
+            .filter(|(number, process)| process.is_running() && !self.is_returning(**number))
+            .collect();
         if running.is_empty() || self.was_completed_late || running.iter().any(|(_, process)| !process.has_joined) {
             return None;
         }

@@ -180,6 +180,18 @@ fn run_that_ends_in_a_rebalance_has_no_imbalance_and_waits_for_the_next_owner() 
 }
 
 #[test]
+fn member_that_returns_after_the_timeline_is_no_imbalance_while_it_has_nothing() {
+    let imbalance = |has_timeline_ended: bool| {
+        let mut group = Group::default().start(0, 1, "a", "t").assign(1, 1, 1, "t-0 t-1");
+        if has_timeline_ended {
+            group.ownership.end_timeline();
+        }
+        group.start(20, 2, "b", "t").assign(20, 2, 2, "").stop(21, 1).outcomes().2
+    };
+    assert_eq!([true, false].map(imbalance), [Some(0), Some(2)]);
+}
+
+#[test]
 fn nothing_is_measured_when_no_member_reports_an_assignment() {
     assert!(Group::default().start(0, 1, "a", "t").send(BEGIN, "t-0").stop(50, 1).periods().is_empty());
 
