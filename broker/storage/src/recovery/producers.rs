@@ -55,9 +55,16 @@ pub(super) fn latest_snapshot(
 pub(crate) fn load_producers(
     log: &Log,
     now: WallMillis,
+    on_roll: impl FnMut(&ProducerState) -> Result<(), LogError>,
+) -> Result<ProducerState, LogError> {
+    replay_after(log, latest_snapshot(log, Offset::ZERO..=log.log_end_offset(), now)?, on_roll)
+}
+
+fn replay_after(
+    log: &Log,
+    snapshot: Option<ProducerState>,
     mut on_roll: impl FnMut(&ProducerState) -> Result<(), LogError>,
 ) -> Result<ProducerState, LogError> {
-    let snapshot = latest_snapshot(log, Offset::ZERO..=log.log_end_offset(), now)?;
     // An open transaction may have begun below the log start offset.
     let segments = log.present_segments();
     let mut producers = snapshot.unwrap_or_else(|| ProducerState::new(segments[0].base_offset));
@@ -145,15 +152,20 @@ impl Log {
     }
 
     /// Loads the producer state of a newly opened log and deletes obsolete snapshots: those above the log end offset,
-    /// and those that are neither at a segment's base offset nor the latest. Returns whether any file was deleted.
+    /// unreadable ones, and those that are neither at a segment's base offset nor the latest. Returns whether any file was deleted.
     ///
     /// Writes the lost snapshots of the last rolls again, because the segments before them will be deleted. A node must
     /// start on a full disk, so that is no error.
     pub(super) fn restore_producers(&mut self, now: WallMillis) -> Result<bool, LogError> {
         let end = self.log_end_offset();
-        let mut removed = self.remove_snapshots(|offset| offset > end)?;
+        let snapshot = latest_snapshot(self, Offset::ZERO..=end, now)?;
+        // A roll writes no snapshot where there is one, so a torn one must not stay.
+        let usable_until =
+            snapshot.as_ref().map_or(Offset::ZERO, ProducerState::end_offset).max(self.segments[0].base_offset);
+        let mut removed = self.remove_snapshots(|offset| offset > usable_until)?;
+
         let mut rewritten = Vec::new();
-        self.producers = load_producers(self, now, |producers| {
+        self.producers = replay_after(self, snapshot, |producers| {
             match self.write_snapshot_of(producers) {
                 Err(error) if error.is_disk_full() => {
                     tracing::warn!(%error, "failed to write a lost producer snapshot")

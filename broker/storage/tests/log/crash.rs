@@ -424,6 +424,23 @@ fn recovery_deletes_no_segment_for_snapshot_that_is_not_synced() {
 }
 
 #[test]
+fn roll_replaces_snapshot_that_an_earlier_roll_has_torn() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, tiny_config()).await;
+        leader_append(&mut log, producer_batch((7, 0, 0), 1, 1_000), 0).expect("disk is healthy");
+        log.flush().await.expect("disk is healthy");
+        drop(log);
+        let path = format!("{DIRECTORY}/{:020}.snapshot", 1);
+        disk.write_atomically(&path, b"torn").await.expect("disk is healthy");
+
+        let unclean = RecoveryMode::Unclean { recovery_point: Offset(1) };
+        let mut log = open(&disk, tiny_config(), unclean).await.expect("log should open");
+        assert!(log.roll(NOW).expect("disk is healthy"));
+        assert_ne!(disk.read(&path).expect("disk is healthy"), b"torn");
+    });
+}
+
+#[test]
 fn recovery_keeps_producers_when_only_some_deleted_segments_come_back() {
     simulated(1, |disk, _| async move {
         let mut log = create(&disk, tiny_config()).await;
