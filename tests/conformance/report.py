@@ -10,6 +10,7 @@ START = "<!-- `make conformance ARGS=--publish` generates the text from here to 
 END = "<!-- End of the results. -->\n"
 INCOMPLETE = """
 **The run is not complete.** A test has no result if it has not run yet, or if it has failed once and waits for its repetition.
+An entry of `expected.toml` for such a test is a prediction, and `make conformance` fails until the rest are explained.
 """
 
 PASS = "Pass"

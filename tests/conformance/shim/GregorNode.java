@@ -126,8 +126,8 @@ public final class GregorNode {
         });
     }
 
-    private static boolean isAssigned(int port) {
-        return NODES.values().stream().anyMatch(node -> node.ports.containsValue(port));
+    private boolean isAssigned(int port) {
+        return NODES.values().stream().anyMatch(node -> node.clusterId().equals(clusterId()) && node.ports.containsValue(port));
     }
 
     private int askFixtureForPort(String listener, int configured) {
