@@ -34,9 +34,10 @@ const OF_GROUPS: [BrokerKey<Duration>; 3] = [
     broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS,
     broker_keys::GROUP_INITIAL_REBALANCE_DELAY_MS,
 ];
-/// The defaults of Java's consumer, in milliseconds.
-const OF_CONSUMERS: [(&str, u64); 3] =
-    [("heartbeat.interval.ms", 3_000), ("session.timeout.ms", 45_000), ("max.poll.interval.ms", 300_000)];
+/// The default `max.poll.interval.ms` of Java's consumer.
+const MAX_POLL_INTERVAL_MS: u64 = 300_000;
+/// Its defaults that it refuses with the consumer protocol, in milliseconds.
+const OF_CLASSIC_CONSUMERS: [(&str, u64); 2] = [("heartbeat.interval.ms", 3_000), ("session.timeout.ms", 45_000)];
 /// The defaults of Java's producer, in milliseconds. A transactional one draws a timeout that a run can reach.
 const OF_PRODUCERS: [(&str, u64); 2] = [("request.timeout.ms", 30_000), ("delivery.timeout.ms", 120_000)];
 
@@ -70,7 +71,11 @@ pub fn scale_kafka_group_timeouts(draws: &KeyedRng, scenario: &mut Scenario) {
 
     for workload in scenario.workloads.iter_mut().filter(|workload| workload.kind().joins_consumer_group()) {
         let properties = &mut workload.settings_mut().expect("a member has settings").properties;
-        for (name, default_ms) in OF_CONSUMERS {
+        properties.set("max.poll.interval.ms", MAX_POLL_INTERVAL_MS / divisor);
+        if properties.get("group.protocol").is_some_and(|name| name == "consumer") {
+            continue;
+        }
+        for (name, default_ms) in OF_CLASSIC_CONSUMERS {
             properties.set(name, default_ms / divisor);
         }
     }
