@@ -131,8 +131,9 @@ fn controller_properties(history: &History) -> Vec<Properties> {
 /// Returns the name of the first invariant that a history violates.
 fn first_violation(history: &History) -> Option<&'static str> {
     let mut checker = InvariantChecker::default();
-    // The history has no requests, which the reference models need. Their mutants show that they get real ones.
-    checker.retain(&|invariant| invariant.modelled_apis.is_empty());
+    // The history has no requests, which the reference models and the timers of failure detection need. Their mutants
+    // show that they get real ones.
+    checker.retain(&|invariant| invariant.modelled_apis.is_empty() && invariant.name != "failures_are_detected");
     checker.ledger.setup.controller_properties = controller_properties(history);
     for (ordinal, HistoryEntry { at, broker, event }) in history.iter().enumerate() {
         let event = match event {
