@@ -55,6 +55,8 @@ impl Log {
         let removed = marked.and_then(|()| self.truncate_segments(offset));
         let removed = self.offline_on_error(removed)?;
         let to = self.log_end_offset();
+        // A cut in a gap ends the log before that gap, which the leader's records may then fill.
+        self.first_dirty_offset = self.first_dirty_offset.min(to);
         let marked = self.mark_truncated(to);
         self.offline_on_error(marked)?;
         if self.epochs.truncate_from_end(to) {

@@ -615,13 +615,14 @@ fn compaction_aborts_when_log_is_truncated() {
 }
 
 #[test]
-fn truncation_lowers_first_dirty_offset() {
+fn truncation_in_gap_lowers_first_dirty_offset_to_log_end() {
     simulated(1, |disk, _| async move {
         let mut log = dirty_log(&disk, compacted()).await;
         compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
         assert!(log.first_dirty_offset() > Offset(60));
         log.truncate_to(Offset(60)).expect("disk is healthy").await.expect("disk is healthy");
-        assert_eq!(log.first_dirty_offset(), Offset(60));
+        assert!(log.log_end_offset() < Offset(60), "compaction has left a gap before the cut");
+        assert_eq!(log.first_dirty_offset(), log.log_end_offset());
     });
 }
 
