@@ -1,7 +1,8 @@
 //! The simulated operator's response to a corrupt `partition.metadata`, as `docs/failures.md` prescribes it.
 //!
 //! A follower copies the partition again, and gets no help. A broker that is listed as the leader and as the only in-sync
-//! replica has no leader to copy from, and serves nothing until the operator corrects the file.
+//! replica has no leader to copy from, and serves nothing until the operator corrects the file. After an unclean
+//! shutdown the partition has no leader instead, because the controller waits to compare that log with the others.
 
 use super::{SimCluster, maintenance::emit_change, refusals::CorruptFile};
 use crate::event::{ClusterEvent, DiskChange, OperatorAction};
@@ -43,7 +44,9 @@ impl SimCluster {
         let ledger = self.ledger();
         let Some(state) = ledger.metadata.image.partition(corrupt.tp) else { return false };
         let leads_alone = state.leader == Some(corrupt.broker) && state.isr.len() == 1;
+        let is_awaited = state.leader.is_none() && state.last_known_elr.contains(&corrupt.broker);
         let is_corrupt = ledger.corruption.is_corrupt_at(corrupt.broker, corrupt.tp, corrupt.first_batch);
-        leads_alone && is_corrupt && corrupt.file.is_unchanged() && ledger.replication().is_current(corrupt.broker)
+        let is_current = ledger.replication().is_current(corrupt.broker);
+        (leads_alone || is_awaited) && is_corrupt && corrupt.file.is_unchanged() && is_current
     }
 }
