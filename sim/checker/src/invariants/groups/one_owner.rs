@@ -34,14 +34,21 @@ struct OneOwner {
     /// Each member's partitions, with the topic that had the name when the member got them.
     owned: SortedMap<GroupMember, SortedMap<PartitionName, Option<TopicId>>>,
     owners: SortedMap<(String, i32), SortedMap<PartitionName, GroupMember>>,
-    /// By member and generation: a partition that the member still owned when it was assigned to another member, and
-    /// that other member. The first member must not take part in that generation.
-    overtaken: SortedMap<(GroupMember, i32), (PartitionName, GroupMember)>,
+    /// By member and generation: a partition that the member still owned when it was assigned to another member. The
+    /// first member must not take part in that generation.
+    overtaken: SortedMap<(GroupMember, i32), Takeover>,
     /// The member id and the time of each member's last assignment.
     joined: SortedMap<GroupMember, (String, SimTime)>,
     readmissions: Readmissions,
     /// The members that were admitted again, and have not completed a rebalance since.
     readmitted: SortedSet<GroupMember>,
+}
+
+/// The assignment of a partition that another member still owned.
+struct Takeover {
+    partition: PartitionName,
+    taker: GroupMember,
+    taker_id: String,
 }
 
 impl Check for OneOwner {
@@ -74,11 +81,14 @@ impl Check for OneOwner {
             MemberAction::Assigned { id, generation, partitions } => {
                 self.joined.insert(member.clone(), (id.clone(), observed.at));
                 let is_readmitted = self.readmitted.remove(member);
-                if let Some((tp, taker)) = self.overtaken.get(&(member.clone(), *generation))
+                let is_deleted = |id: &str| is_of_deleted_group(ledger, &member.group, id, *generation);
+                if let Some(Takeover { partition, taker, taker_id }) =
+                    self.overtaken.get(&(member.clone(), *generation))
+                    && is_deleted(taker_id) == is_deleted(id)
                     && !(is_readmitted && ledger.exemptions.grant(Exemption::ReadmittedMember))
                 {
                     return Err(format!(
-                        "{member} is in generation {generation}, in which {taker} got {tp} before it was revoked"
+                        "{member} is in generation {generation}, in which {taker} got {partition} before it was revoked"
                     ));
                 }
                 if is_readmitted {
@@ -91,7 +101,7 @@ impl Check for OneOwner {
                         .iter()
                         .map(|tp| (tp.clone(), ledger.metadata.image.topic_by_name(&tp.topic).map(|it| it.id))),
                 );
-                if is_of_deleted_group(ledger, &member.group, id, *generation) {
+                if is_deleted(id) {
                     return Ok(());
                 }
                 let owners = self.owners.entry((member.group.clone(), *generation)).or_default();
@@ -141,7 +151,8 @@ impl OneOwner {
             if let Some(tp) = partitions.iter().find(|tp| self.owns(ledger, other, tp, || topic_of(tp)))
                 && !self.may_have_missed_rebalance(ledger, other, ledger.now)
             {
-                self.overtaken.insert((other.clone(), generation), (tp.clone(), member.clone()));
+                let takeover = Takeover { partition: tp.clone(), taker: member.clone(), taker_id: id.to_owned() };
+                self.overtaken.insert((other.clone(), generation), takeover);
             }
         }
     }
@@ -314,6 +325,25 @@ mod tests {
             fixture.member(assigned(1, 1, vec![orders_name()])).verdict
         };
         assert_violation(verdict(false), "both own orders-0 in generation 1");
+        assert_eq!(verdict(true), Ok(()));
+    }
+
+    #[test]
+    fn late_assignment_overtakes_only_members_of_same_group() {
+        let verdict = |is_deleted: bool| {
+            let late = generation_with_member(2, "b", None);
+            let tombstone = is_deleted.then(|| Record::ClassicGroup { group: late.group().clone(), value: None });
+            let records = [late].into_iter().chain(tombstone).chain([generation_with_member(1, "", None)]).collect();
+            let taken = MemberAction::Assigned { id: "b".into(), generation: 2, partitions: vec![orders_name()] };
+            let revoked = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
+            (Fixture::new(INVARIANT).cluster().groups(0, 1, records))
+                .member(assigned(1, 1, vec![orders_name()]))
+                .member(MemberEvent { member: member(2), action: taken })
+                .member(MemberEvent { member: member(1), action: revoked })
+                .member(assigned(1, 2, vec![]))
+                .verdict
+        };
+        assert_violation(verdict(false), "got orders-0 before it was revoked");
         assert_eq!(verdict(true), Ok(()));
     }
 
