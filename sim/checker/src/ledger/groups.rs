@@ -267,19 +267,33 @@ impl GroupLogs {
         if !self.partitions.contains_key(&tp) || !self.is_latest(tp, epoch) {
             return;
         }
-        for batch in uncommitted {
-            if batch.leader_epoch < epoch
-                && !self.is_in_log(tp, batch)
-                && let Some(contents) = self.written(tp, batch).cloned()
-            {
-                self.push(tp, batch.leader_epoch, batch.base_offset..batch.end(), contents);
-            }
+        for batch in uncommitted.iter().filter(|batch| batch.leader_epoch < epoch) {
+            self.push_if_left_out(tp, batch);
         }
     }
 
-    fn is_in_log(&self, tp: TopicPartition, batch: &Batch) -> bool {
-        let latest_first = self.partitions[&tp].iter().rev();
+    /// Makes the leader in `epoch` the latest coordinator again, with the batches at the end of its log. A quorum restore
+    /// takes back the elections that had superseded it.
+    pub(super) fn reinstate(&mut self, tp: TopicPartition, epoch: LeaderEpoch, batches: &[Batch]) {
+        self.loaded.insert(tp, epoch);
+        for batch in batches {
+            self.push_if_left_out(tp, batch);
+        }
+    }
+
+    /// Returns whether a coordinator has written the batch, and it is not in the log.
+    pub(super) fn is_left_out(&self, tp: TopicPartition, batch: &Batch) -> bool {
+        let latest_first = self.partitions.get(&tp).into_iter().flatten().rev();
         let mut candidates = latest_first.take_while(|logged| logged.end >= batch.end());
-        candidates.any(|logged| logged.end == batch.end() && logged.leader_epoch == batch.leader_epoch)
+        self.written(tp, batch).is_some()
+            && !candidates.any(|logged| logged.end == batch.end() && logged.leader_epoch == batch.leader_epoch)
+    }
+
+    fn push_if_left_out(&mut self, tp: TopicPartition, batch: &Batch) {
+        if self.is_left_out(tp, batch)
+            && let Some(contents) = self.written(tp, batch).cloned()
+        {
+            self.push(tp, batch.leader_epoch, batch.base_offset..batch.end(), contents);
+        }
     }
 }

@@ -78,7 +78,9 @@ fn check_monotonic(ledger: &Ledger, base_offset: Offset, record: &Record) -> Res
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::event::ClusterEvent;
     use crate::invariants::fixture::{Fixture, assert_violation, assignment, epoch, generation, member};
+    use storage::event::AppendOrigin;
 
     fn assigned(generation: i32) -> MemberEvent {
         MemberEvent {
@@ -103,6 +105,20 @@ mod tests {
             Ok(()),
             "a stale coordinator's write is never committed"
         );
+    }
+
+    #[test]
+    fn superseded_coordinator_counts_again_once_it_commits_after_quorum_restore() {
+        let committed = || {
+            let superseded = Fixture::new(INVARIANT).cluster().lead(1, 1, 0).groups(0, 2, vec![generation(4)]);
+            let offset = superseded.ledger.metadata.image.offset();
+            (superseded.append(1, 0, 1, 0, AppendOrigin::Leader).groups(0, 1, vec![generation(5)]))
+                .inject(ClusterEvent::QuorumRestored { offset })
+                .high_watermark(1, 1, 1, &[1, 2, 3], &[1, 2, 3])
+        };
+        assert_eq!(committed().member(assigned(5)).verdict, Ok(()));
+        assert_violation(committed().member(assigned(4)).verdict, "generation 4, which is not committed");
+        assert_violation(committed().groups(1, 1, vec![generation(4)]).verdict, "decreased from 5 to 4");
     }
 
     #[test]

@@ -98,7 +98,13 @@ impl Ledger {
         }
 
         let replica = self.nodes.replica(leader, tp).expect("a leader has a replica");
-        for batch in replica.log.between(committed.log.end(), agreed_end) {
+        let newly_committed = replica.log.between(committed.log.end(), agreed_end);
+        if self.metadata.is_quorum_restored()
+            && let Some(first) = newly_committed.iter().find(|batch| self.groups.is_left_out(tp, batch))
+        {
+            self.groups.reinstate(tp, epoch, replica.log.between(first.base_offset, replica.log_end_offset));
+        }
+        for batch in newly_committed {
             self.committed.push(tp, batch);
             self.transactions.is_incomplete |= batch.kind == BatchKind::Control(None) && !batch.is_gap_marker();
         }
