@@ -121,8 +121,10 @@ impl Runner {
                 || !ledger.guarantees.is_all_durable()
                 || replicas.any(|replica| replica.lost_data)
         };
+        let is_beyond_budget =
+            |ledger: &Ledger| self.scenario.budget() == Budget::Beyond || ledger.guarantees.has_operator_given_up();
         let has_operator =
-            self.scenario.stress && self.scenario.budget() == Budget::Beyond && has_lost_data(&self.cluster.ledger());
+            self.scenario.stress && is_beyond_budget(&self.cluster.ledger()) && has_lost_data(&self.cluster.ledger());
         self.recovery_time = self.await_recovery(if has_operator { OPERATOR_DELAY } else { Duration::ZERO }).await?;
         self.within(PROGRESS_TIMEOUT, "an admin operation did not complete", running.operators_stopped()).await?;
         if self.scenario.stress {

@@ -46,6 +46,33 @@ timeline = [
 ]
 "#;
 
+const LOWERED_MIN_ISR: &str = r#"
+title = "min.insync.replicas is lowered after the only in-sync replica has lost its disk"
+duration = "12s"
+stress = true
+generated = { budget = "within" }
+cluster = { brokers = 5, combined = false, defaults = "short", properties.gregor.fast.failover.enable = false }
+topic = [{ name = "orders", replicas = 2, assignment = [[1, 2]], min_insync_replicas = 2 }]
+workload = [{ kind = "produce", topic = "orders" }]
+timeline = [
+  { at = "1s", fault = "isolate", node = 2, duration = "9s" },
+  { at = "6s", fault = "disk-replaced", node = 1, duration = "4s" },
+  { at = "6100ms", operation = "set orders min.insync.replicas=1" },
+]
+"#;
+
+#[test]
+fn operator_who_lowers_min_isr_after_a_loss_gives_up_the_guarantee() {
+    let run = |text: &str| run::run(&Scenario::parse(text).expect("the scenario is valid"), 1, RunOptions::default());
+    let lowered = run(LOWERED_MIN_ISR);
+    assert!(lowered.failure.is_none(), "{}", lowered.verdict());
+    assert_eq!(lowered.unguaranteed_partitions, ["orders-0"]);
+
+    let unchanged = run(&LOWERED_MIN_ISR.replace("min.insync.replicas=1", "min.insync.replicas=2"));
+    assert!(unchanged.failure.is_none(), "{}", unchanged.verdict());
+    assert_eq!(unchanged.unguaranteed_partitions, [""; 0]);
+}
+
 #[test]
 fn bug_in_one_partition_is_caught_after_another_has_lost_its_guarantee() {
     let scenario = Scenario::parse(TWO_TOPICS).expect("the scenario is valid");

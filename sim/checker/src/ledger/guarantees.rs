@@ -24,6 +24,7 @@ pub struct Guarantees {
     /// The partitions for which an operator requested, or the configuration permits, an unclean election, until
     /// they are no longer exposed. Each has the time of the request.
     unclean_requests: SortedMap<TopicPartition, SimTime>,
+    has_operator_given_up: bool,
 }
 
 impl Guarantees {
@@ -53,6 +54,11 @@ impl Guarantees {
         self.exposed.iter().any(|tp| image.partition(*tp).is_some_and(|state| state.leader.is_none()))
     }
 
+    /// Returns whether an operator has lowered `min.insync.replicas` below what the faults until then required.
+    pub fn has_operator_given_up(&self) -> bool {
+        self.has_operator_given_up
+    }
+
     /// Returns the names of the partitions that have lost their durability guarantee, and still exist.
     pub fn unguaranteed_partitions(&self, image: &Image) -> Vec<String> {
         let name = |tp: &TopicPartition| Some(format!("{}-{}", image.topic(tp.topic_id)?.name, tp.partition));
@@ -62,6 +68,12 @@ impl Guarantees {
     pub(super) fn expose(&mut self, tp: TopicPartition) {
         self.exposed.insert(tp);
         self.unguaranteed.insert(tp);
+    }
+
+    /// Exposes a partition whose operator has lowered `min.insync.replicas` too far.
+    pub(super) fn give_up(&mut self, tp: TopicPartition) {
+        self.expose(tp);
+        self.has_operator_given_up = true;
     }
 
     pub(super) fn end_exposure(&mut self, tp: TopicPartition) {

@@ -2,13 +2,17 @@
 
 use crate::{
     event::Budget,
-    ledger::{Ledger, metadata::changed_partition},
+    ledger::{
+        Ledger,
+        metadata::{changed_partition, configured_min_isr},
+    },
 };
 use metadata::{
+    config::topic_keys::MIN_INSYNC_REPLICAS,
     image::Image,
     record::{LeaderRecoveryState, Record},
 };
-use protocol::ids::{MetadataOffset, TopicPartition};
+use protocol::ids::{BrokerId, MetadataOffset, TopicPartition};
 
 impl Ledger {
     pub(super) fn metadata_record(&mut self, offset: MetadataOffset, record: &Record) {
@@ -84,7 +88,26 @@ impl Ledger {
                 let hosted = before.partitions().filter(|(_, state)| state.replicas.contains(broker_id));
                 self.end_guarantees(hosted.map(|(tp, _)| tp).collect());
             }
+            Record::Config { name, .. } if name == MIN_INSYNC_REPLICAS.name() => {
+                let image = &self.metadata.image;
+                let partitions = image.partitions().map(|(tp, _)| tp);
+                for tp in Vec::from_iter(partitions.filter(|tp| self.relies_on_lost_data_now(*tp, before))) {
+                    self.guarantees.give_up(tp);
+                }
+            }
             _ => {}
         }
+    }
+
+    /// Returns whether `min.insync.replicas` has just fallen to the size of the ISR, which clears the ELR (KIP-966),
+    /// while each member of the ISR has lost data. No budget can prevent that: the request may arrive at any time.
+    fn relies_on_lost_data_now(&self, tp: TopicPartition, before: &Image) -> bool {
+        let image = &self.metadata.image;
+        let (Some(topic), Some(state)) = (image.topic(tp.topic_id), image.partition(tp)) else { return false };
+        let is_enough = |image: &Image| configured_min_isr(image, &topic.name).unwrap_or(1) <= state.isr.len();
+        let has_lost_data = |id: &BrokerId| {
+            self.corruption.is_corrupt(*id, tp) || self.nodes.replica(*id, tp).is_some_and(|replica| replica.lost_data)
+        };
+        is_enough(image) && !is_enough(before) && state.isr.iter().all(has_lost_data)
     }
 }
