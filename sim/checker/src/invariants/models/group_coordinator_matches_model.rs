@@ -203,7 +203,7 @@ fn require_committed(
 /// Describes a group for a violation.
 fn describe_group(group: &Group, classic: &ClassicGroup) -> String {
     match group.protocol() {
-        Protocol::Classic if !group.has_records() && !classic.is_in_use() => "not in the log".to_owned(),
+        Protocol::Classic if !group.has_records() && !classic.is_in_use() => "absent from the log".to_owned(),
         Protocol::Classic => classic.to_string(),
         Protocol::Consumer => group.consumer.to_string(),
         Protocol::Share => format!("a share group with {:?}", group.share.assignments),
