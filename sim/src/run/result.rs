@@ -216,6 +216,9 @@ impl RunOutcome {
         if let Some(pending) = self.pending().filter(|_| self.failure.is_none()) {
             return format!("at the end, {pending}.");
         }
+        if self.is_inconclusive() && self.questions.open.iter().any(scenario::differences::replaces_missed_limits) {
+            return "the run misses a limit, but does not show that your cluster would.".into();
+        }
         if self.is_inconclusive() {
             return "every outcome is as expected, but the run does not show that it would be on your cluster.".into();
         }

@@ -1,7 +1,7 @@
 //! Pure. Finds the situations of a run on which its open questions depend, in the events that explain its outcomes.
 
 use crate::{
-    event::FIRST_CLIENT,
+    event::{FIRST_CLIENT, Impairment},
     ledger::Ledger,
     recording::causes::{Causes, FaultSpan, Leadership, PartitionCauses},
     time::{SimTime, whole_millis},
@@ -12,7 +12,7 @@ use metadata::config::topic_keys;
 use scenario::{
     Scenario, Workload,
     advice::LeaderCrash,
-    fault::{FaultKind, NetworkEffect, ProcessEffect, TargetKind},
+    fault::{DiskEffect, FaultKind, NetworkEffect, ProcessEffect, TargetKind},
     open_question::Situation,
 };
 
@@ -24,6 +24,12 @@ pub(super) fn observed(scenario: &Scenario, causes: &Causes, ledger: &Ledger) ->
         let may_duplicate = image.topic(tp.topic_id).is_some_and(|topic| has_unsafe_retries(scenario, &topic.name));
         if may_duplicate && are_writes_interrupted(&partition.leaderships, causes) {
             situations.insert(Situation::RetryWithoutIdempotence);
+        }
+
+        let is_below_minimum = |state: &Leadership| state.leader.is_some() && state.isr.len() < state.min_isr;
+        let has_weak_producer = image.topic(tp.topic_id).is_some_and(|topic| has_weak_acks(scenario, &topic.name));
+        if has_weak_producer && partition.leaderships.iter().any(is_below_minimum) {
+            situations.insert(Situation::WeakAcksBelowMinIsr);
         }
 
         // With one replica, no version of Kafka has a choice of leader.
@@ -64,8 +70,11 @@ pub(super) fn observed(scenario: &Scenario, causes: &Causes, ledger: &Ledger) ->
     if has_transaction_timed_out(scenario, causes, ledger.now) {
         situations.insert(Situation::TransactionTimedOut);
     }
-    if causes.faults.values().any(|fault| restarts_client_during_fault(fault, causes)) {
+    if causes.faults.values().any(|fault| faults_at_client_start(fault, causes).next().is_some()) {
         situations.insert(Situation::ClientStartsDuringFault);
+    }
+    if causes.faults.values().any(|fault| restarts_client_with_silent_address(fault, scenario, causes)) {
+        situations.insert(Situation::SilentBootstrapAddress);
     }
     situations
 }
@@ -227,8 +236,38 @@ fn has_transaction_timed_out(scenario: &Scenario, causes: &Causes, now: SimTime)
     spans.any(|span| span.end.map_or(now, |(at, _)| at).saturating_since(span.from) >= least)
 }
 
-fn restarts_client_during_fault(restart: &FaultSpan, causes: &Causes) -> bool {
-    let mut of_nodes = causes.faults.values().filter(|fault| fault.kind.target() != TargetKind::Client);
-    (restart.kind == FaultKind::ClientKill || restart.kind.hands_over())
-        && of_nodes.any(|fault| fault.kind == FaultKind::NodeLoss || (fault.from..fault.to).contains(&restart.to))
+/// Returns the faults of nodes that are active when another fault lets a client start again.
+fn faults_at_client_start<'a>(restart: &'a FaultSpan, causes: &'a Causes) -> impl Iterator<Item = &'a FaultSpan> {
+    let starts_client = restart.kind == FaultKind::ClientKill || restart.kind.hands_over();
+    let of_nodes =
+        causes.faults.values().filter(move |fault| starts_client && fault.kind.target() != TargetKind::Client);
+    of_nodes.filter(|fault| fault.kind == FaultKind::NodeLoss || (fault.from..fault.to).contains(&restart.to))
+}
+
+fn restarts_client_with_silent_address(restart: &FaultSpan, scenario: &Scenario, causes: &Causes) -> bool {
+    let mut clients = scenario.clients().zip(FIRST_CLIENT + 1..).filter(|(_, host)| restart.nodes.contains(host));
+    clients.any(|(workload, host)| {
+        let listed = &workload.settings().bootstrap;
+        let is_address =
+            |node: &i32| if listed.is_empty() { *node <= scenario.cluster.brokers } else { listed.contains(node) };
+        let has_silent_address = |fault: &FaultSpan| silent_nodes(fault, host).iter().any(is_address);
+        workload.library().is_java() && faults_at_client_start(restart, causes).any(has_silent_address)
+    })
+}
+
+/// Returns the nodes that neither serve nor refuse a connection of a client. The host of a killed process refuses it.
+fn silent_nodes(fault: &FaultSpan, client: i32) -> Vec<i32> {
+    let effects = fault.kind.effects();
+    let has_no_power = effects.process.is_crash() && effects.disk != DiskEffect::None;
+    match &fault.impairs {
+        Impairment::Cut(_, links) => {
+            let other_end = |&(one, other): &(i32, i32)| [one, other].contains(&client).then_some(one.min(other));
+            links.iter().filter_map(other_end).collect()
+        }
+        _ if has_no_power || matches!(effects.process, ProcessEffect::Paused | ProcessEffect::Lost) => {
+            fault.nodes.clone()
+        }
+        _ if fault.kind == FaultKind::ClientCut => fault.nodes.clone(),
+        _ => Vec::new(),
+    }
 }

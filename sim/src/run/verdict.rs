@@ -176,7 +176,7 @@ impl Runner {
         };
         let observers = (&shared.checker, &shared.meter, &measured);
         let scope = CheckedScope::Cluster(ledger.changes.counts);
-        let judged = RunOutcome::judged(scenario, observers, scope, self.began_at, &evidence);
+        let mut judged = RunOutcome::judged(scenario, observers, scope, self.began_at, &evidence);
         if let Some(failure) = &judged.failure {
             self.first_violation.keep(failure);
         }
@@ -209,7 +209,14 @@ impl Runner {
             is_on_kafka: false,
             has_real_clients: false,
         };
-        let questions = scenario.questions_about(&facts);
+        let mut questions = scenario.questions_about(&facts);
+        let has_only_missed_limits =
+            judged.failure.as_ref().is_some_and(|failure| failure.kind == FailureKind::Expectation)
+                && scenario.late_recovery(self.recovery_time).is_none();
+        if has_only_missed_limits && scenario.doubt_missed_limits(&facts, &judged.missed, &mut questions) {
+            judged.failure = None;
+            judged.missed.clear();
+        }
         let mut caveats = scenario.caveats(&facts, &questions);
         caveats.extend(questions.notes_about(&Vec::from_iter(judged.missed.iter().map(|missed| missed.name))));
         RunOutcome {

@@ -111,3 +111,50 @@ expect = { acknowledged.min = 1000, lag.max = 5 }"#;
     let causes: String = run_on_one_broker(lines).findings.into_iter().map(|finding| finding.cause).collect();
     assert!(causes.contains("with linger.ms=20") && causes.contains("The backlog grows"), "{causes}");
 }
+
+fn run_on_kafka(cluster: &str, acks: &str, rest: &str) -> RunOutcome {
+    let file = format!(
+        "title = 't'\nduration = '20s'\ncluster = {{ defaults = 'kafka', combined = false, controllers = 1, {cluster} }}\n\
+         topic = [{{ name = 'a', replicas = 3, assignment = [[1, 2, 3]], min_insync_replicas = 2 }}]\n\
+         workload = [{{ kind = 'produce', topic = 'a', rate_per_s = 2, properties.acks = '{acks}' }}, \
+                     {{ kind = 'consume', topic = 'a' }}]\n{rest}"
+    );
+    run(&Scenario::parse(&file).expect("the scenario is valid"), 1, RunOptions::default())
+}
+
+fn ids(outcome: &RunOutcome) -> Vec<&str> {
+    outcome.questions.open.iter().map(|question| question.id.as_str()).collect()
+}
+
+#[test]
+fn silent_bootstrap_address_is_open_if_ten_seconds_more_miss_a_limit() {
+    let is_open = |fault: &str, limit: &str| {
+        let rest = format!(
+            "timeline = [{{ at = '1s', fault = '{fault}', node = 4, duration = '15s' }}, \
+                         {{ at = '2s', fault = 'client-kill', node = 'producer 1', duration = '1s' }}]\n\
+             expect.write_outage = '{limit}'"
+        );
+        let outcome = run_on_kafka("brokers = 4", "all", &rest);
+        assert!(outcome.failure.is_none(), "{}", outcome.verdict());
+        ids(&outcome).contains(&"silent-bootstrap-address")
+    };
+    assert!(is_open("power-loss", "5s"));
+    assert!(!is_open("power-loss", "15s"));
+    assert!(!is_open("kill", "5s"));
+}
+
+#[test]
+fn read_outage_below_min_isr_is_inconclusive_only_before_kafka_3_7() {
+    let outcome = |version: &str, limits: &str| {
+        let rest = format!(
+            "timeline = [{{ at = '1s', fault = 'restart', node = 2, duration = '15s' }}, \
+                         {{ at = '2s', fault = 'restart', node = 3, duration = '14s' }}]\n\
+             expect = {{ read_outage = '5s'{limits} }}"
+        );
+        run_on_kafka(&format!("kafka = '{version}'"), "1", &rest)
+    };
+    let old = outcome("3.6", "");
+    assert!(old.is_inconclusive() && ids(&old).contains(&"reads-below-min-isr"), "{}", old.verdict());
+    assert!(outcome("3.7", "").failure.is_some());
+    assert!(outcome("3.6", ", acknowledged = { min = 1000 }").failure.is_some());
+}

@@ -5,11 +5,11 @@
 mod table;
 
 use crate::{
-    Defaults, KafkaVersion, Scenario, Workload,
+    Defaults, KafkaVersion, MissedExpectation, Scenario, Workload,
     fault::FaultKind,
     open_question::{AVAILABILITY, Caveat, OpenQuestion, RunFacts, RunQuestions, Situation, server_keys},
 };
-use Treatment::{Harsher, Keeps, Kinder, Sets, Varies};
+use Treatment::{Doubtful, Harsher, Keeps, Kinder, Sets, Varies};
 use client::producer::Acks;
 use history::outcomes::OutcomeName::{self, Lost};
 use table::ALL;
@@ -43,6 +43,9 @@ enum Treatment {
     },
     /// gregor's behaviour remains, and is the worse one. A run that meets all conditions has a note.
     Harsher(&'static [Condition]),
+    /// gregor's behaviour remains, and can miss a limit that Kafka meets. A run that meets all conditions, and misses only
+    /// limits on these outcomes, does not fail but has an open question.
+    Doubtful { id: &'static str, when: &'static [Condition], outcomes: &'static [OutcomeName] },
     /// Whether Kafka does worse depends on load or chance, which no scenario describes. A run that meets all conditions
     /// has a note if it limits one of the outcomes.
     Varies { when: &'static [Condition], outcomes: &'static [OutcomeName] },
@@ -128,6 +131,11 @@ pub(crate) fn has_raised(question: &OpenQuestion) -> bool {
     ALL.iter().any(|row| matches!(row.treatment, Kinder { id, .. } if id == question.id))
 }
 
+/// Returns whether an open question takes the place of limits that a run has missed.
+pub fn replaces_missed_limits(question: &OpenQuestion) -> bool {
+    ALL.iter().any(|row| matches!(row.treatment, Doubtful { id, .. } if id == question.id))
+}
+
 impl Scenario {
     fn meets(&self, conditions: &[Condition], run: &RunFacts) -> bool {
         let imitates_kafka = self.cluster.defaults == Defaults::Kafka && !run.is_on_kafka;
@@ -161,12 +169,39 @@ impl Scenario {
         }
     }
 
+    /// Adds an open question if Kafka might meet all the limits that a run has `missed`, and returns whether it has.
+    pub fn doubt_missed_limits(
+        &self,
+        run: &RunFacts,
+        missed: &[MissedExpectation],
+        questions: &mut RunQuestions,
+    ) -> bool {
+        for row in ALL {
+            let Doubtful { id, when, outcomes } = row.treatment else { continue };
+            let is_doubtful = |miss: &MissedExpectation| {
+                outcomes.contains(&miss.name) && miss.actual > miss.expected.max && miss.expected.max.is_some()
+            };
+            if missed.is_empty() || !missed.iter().all(is_doubtful) || !self.meets(when, run) {
+                continue;
+            }
+            let misses = Vec::from_iter(missed.iter().map(ToString::to_string)).join("; ");
+            let cause = format!("{misses}, but {}", row.explain());
+            questions.add(
+                OpenQuestion::new(id, cause, "measure it on a real cluster").about(outcomes),
+                true,
+                &self.accept,
+            );
+            return true;
+        }
+        false
+    }
+
     /// Returns a caveat for each difference that concerns a run, but raises no question.
     pub(crate) fn difference_notes(&self, run: &RunFacts) -> Vec<Caveat> {
         let concerns = |row: &&Difference| match row.treatment {
             Harsher(when) => self.meets(when, run),
             Varies { when, outcomes } => self.meets(when, run) && self.could_miss(outcomes, None, &run.outcomes),
-            Sets(_) | Keeps(_) | Kinder { .. } => false,
+            Sets(_) | Keeps(_) | Kinder { .. } | Doubtful { .. } => false,
         };
         let caveat = |row: &Difference| Caveat { sentence: format!("Note: {}.", row.explain()), is_about_model: true };
         ALL.iter().filter(concerns).map(caveat).collect()
@@ -198,6 +233,11 @@ impl Treatment {
             Kinder { id, when, outcomes, .. } => {
                 format!("**The open question `{id}`** about {}{}.", list_outcomes(outcomes), only_if(when))
             }
+            Doubtful { id, when, outcomes } => format!(
+                "**The open question `{id}`** in place of a failure that misses only limits on {}{}.",
+                list_outcomes(outcomes),
+                only_if(when)
+            ),
             Harsher(when) => format!("A note{}.", only_if(when)),
             Varies { when, outcomes } => {
                 format!("A note beside a limit on {}{}.", list_outcomes(outcomes), only_if(when))

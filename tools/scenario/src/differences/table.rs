@@ -3,7 +3,7 @@
 use super::{
     Condition::{self, Before, Elapses, Fault, In, NoLossWithWeakAcks, Outcome, Property, Tiered},
     Difference,
-    Treatment::{Harsher, Keeps, Kinder, Sets, Varies},
+    Treatment::{Doubtful, Harsher, Keeps, Kinder, Sets, Varies},
 };
 use crate::{
     KafkaVersion,
@@ -649,6 +649,30 @@ pub(super) const ALL: &[Difference] = &[
             outcomes: &[Skipped],
             bound_ms: None,
             remedy: "set acks=all, or upgrade",
+        },
+    },
+    // KAFKA-15583.
+    Difference {
+        subject: "reads below min.insync.replicas before version 3.7",
+        gregor: "serves no new record until the ISR has grown",
+        kafka: "serves those that were written with acks=1",
+        treatment: Doubtful {
+            id: "reads-below-min-isr",
+            when: &[Before(KafkaVersion::new(3, 7)), In(Situation::WeakAcksBelowMinIsr)],
+            outcomes: READ_DELAYS,
+        },
+    },
+    // `NetworkClient.leastLoadedNode`, `ClusterConnectionStates.connectionSetupTimeoutMs`.
+    Difference {
+        subject: "a bootstrap address that does not respond",
+        gregor: "tries the next one after 100 ms",
+        kafka: "lets a Java client wait for socket.connection.setup.timeout.ms if it picks that one",
+        treatment: Kinder {
+            id: "silent-bootstrap-address",
+            when: &[In(Situation::SilentBootstrapAddress)],
+            outcomes: AVAILABILITY,
+            bound_ms: Some(10_000),
+            remedy: "allow 10 s more, or lower that timeout and accept this question",
         },
     },
     // KIP-890.

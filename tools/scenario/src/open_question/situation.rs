@@ -103,6 +103,11 @@ pub enum Situation {
     TransactionTimedOut,
     /// Observed: a client's process has started while a node had a fault.
     ClientStartsDuringFault,
+    /// Observed: one of Kafka's Java clients has started while one of its bootstrap addresses did not respond.
+    SilentBootstrapAddress,
+    /// Observed: a partition has had a leader and fewer in-sync replicas than it needs, and its topic has a producer
+    /// without `acks=all`.
+    WeakAcksBelowMinIsr,
     /// Observed: a static member has taken the place of its predecessor in a classic group.
     ClassicStaticMemberReturns,
     /// Observed: a static member has taken the place of its predecessor in a consumer group (KIP-848).
@@ -150,6 +155,8 @@ impl Situation {
             Self::TooFewReplicas => "an operation leaves fewer replicas than `min.insync.replicas`",
             Self::TransactionTimedOut => "a transaction times out",
             Self::ClientStartsDuringFault => "a client starts while a node has a fault",
+            Self::SilentBootstrapAddress => "a Java client starts while a bootstrap address is silent",
+            Self::WeakAcksBelowMinIsr => "a producer has `acks=1` or `acks=0` while the ISR is below its minimum",
             Self::ClassicStaticMemberReturns => "a static member returns to a classic group",
             Self::ConsumerStaticMemberReturns => "a static member returns to a consumer group",
             Self::StaticMemberResubscribes => "a static member returns to a classic group with other topics",
@@ -210,6 +217,8 @@ impl Situation {
             | Self::StaticMemberResubscribes
             | Self::StaticMemberSwapsAssignors
             | Self::RemoteAssignorChanges
+            | Self::SilentBootstrapAddress
+            | Self::WeakAcksBelowMinIsr
             | Self::ClientStartsDuringFault => run.observed.contains(&self),
         }
     }
