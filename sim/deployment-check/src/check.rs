@@ -86,13 +86,15 @@ impl Check {
     /// The request names an unknown failure, a process cannot be started, or a file cannot be written.
     pub fn run(mut self, observer: &dyn CheckObserver) -> Result<CheckResult, BatchError> {
         let rehearsal = self.rehearsal.take();
-        let CheckRequest { input, runs, is_verbose, .. } = &self.request;
+        let CheckRequest { input, options, runs, is_verbose, .. } = &self.request;
         let mut result = if let Some(baseline) = &self.baseline {
-            ProposedChange::of_settings(baseline, input, &self.plan).judge(input, runs, *is_verbose, observer)?
+            let change = ProposedChange::of_settings(baseline, &input.reading.deployment, &self.plan, &options.accept);
+            change.judge(input, runs, *is_verbose, observer)?
         } else if let Some(rehearsal) = rehearsal {
             let after = self.plan_after(&rehearsal)?;
             let new = after.as_ref().unwrap_or(&self.plan);
-            ProposedChange::of_operation(&self.plan, new, rehearsal).judge(input, runs, *is_verbose, observer)?
+            let change = ProposedChange::of_operation(&self.plan, new, rehearsal, &options.accept);
+            change.judge(input, runs, *is_verbose, observer)?
         } else {
             self.judge_alone(observer)?
         };

@@ -1,31 +1,36 @@
 //! Decides whether a change makes a deployment worse: runs both sides with the same seeds and fault lengths, confirms
 //! the [`differences`] with further seeds, and tests what would undo them. The [`regressions`] need no run.
 //!
-//! If the change [`cures`] something, its [`prices`] do not fail it. Nor does the [`uncertainty`] that the baseline
-//! has too, unless the change edits what is [`unread`].
+//! Each of the [`paths`] that change must be one that these judge, or be harmless. Otherwise it is an open question.
+//!
+//! If the change [`cures`] something, its [`prices`] do not fail it. Nor does a weakness that [`new_topics`] inherit,
+//! nor the [`uncertainty`] that the baseline has too, unless more is [`hidden`] now. All else needs the user's
+//! [`acceptance`].
 
+mod acceptance;
 mod baseline;
 mod changes;
 mod cures;
 mod differences;
-mod edits;
 mod findings;
 mod gate_report;
+mod hidden;
+mod new_topics;
 mod pairing;
+mod paths;
 mod prices;
 pub(crate) mod regressions;
 #[cfg(test)]
 mod tests;
 mod uncertainty;
-mod unchecked;
-mod unread;
 
 pub(crate) use baseline::Baseline;
 pub use baseline::BaselineSource;
-pub(crate) use unread::with_earlier_values;
+pub(crate) use hidden::with_earlier_values;
 
 use crate::{
     inputs::CheckInput,
+    model::Deployment,
     observer::CheckObserver,
     plan::{CheckPlan, Subject, Weakness},
     rehearsal::Rehearsal,
@@ -38,7 +43,11 @@ use collections::{SortedMap, SortedSet};
 use differences::{CheckedSide, Difference};
 use findings::RunFindings;
 use gate_report::GateReport;
-use scenario::open_question::OpenQuestion;
+use paths::ChangedPath;
+use scenario::{
+    Scenario,
+    open_question::{OpenQuestion, Waiver},
+};
 use sim::batch::{BatchError, advice::AdviceCase};
 
 /// The number of further seeds with which both sides repeat a failure that looks worse.
@@ -52,31 +61,36 @@ pub(crate) struct ProposedChange<'a> {
     new: &'a CheckPlan,
     /// The settings that differ.
     settings: Vec<SettingChange>,
-    /// A sentence on the edits of the input that are not among them.
-    unseen: Option<String>,
+    /// All values of the input that differ.
+    paths: Vec<ChangedPath>,
     /// The open questions about the input that may hide a part of the change, even if the baseline has them too.
     edited: Vec<OpenQuestion>,
     /// The open questions that the change raises, although neither side has them.
     raised: Vec<OpenQuestion>,
     /// The operation, which is empty for a change of settings.
     rehearsal: Rehearsal,
+    /// What the user has accepted.
+    accepted: &'a [Waiver],
 }
 
 impl<'a> ProposedChange<'a> {
     /// Returns the change from a baseline to an input, which has the plan `new`.
-    pub fn of_settings(old: &'a Baseline, input: &CheckInput, new: &'a CheckPlan) -> Self {
-        let settings = SettingChange::between(&old.deployment, &input.reading.deployment);
-        let unseen = edits::unseen_edits(&old.files, &input.reading.files, &settings);
-        // A running cluster has no lines to compare.
-        let unseen = unseen.filter(|_| !input.has_running_cluster);
-        let edited = unread::edited_questions(&old.plan.layout, &new.layout);
-        let raised = unchecked::questions(&old.deployment, &input.reading.deployment);
-        Self { old: &old.plan, new, settings, unseen, edited, raised, rehearsal: Rehearsal::default() }
+    pub fn of_settings(old: &'a Baseline, input: &Deployment, new: &'a CheckPlan, accepted: &'a [Waiver]) -> Self {
+        let mut raised = hidden::groups_of_lone_profiles(&old.deployment, input);
+        raised.extend(regressions::change_of_kind(&old.plan.layout, &new.layout));
+        Self {
+            settings: SettingChange::between(&old.deployment, input),
+            paths: ChangedPath::between(&old.deployment, input, &new.layout),
+            edited: hidden::edited_questions(&old.plan.layout, &new.layout),
+            raised,
+            ..Self::of_operation(&old.plan, new, Rehearsal::default(), accepted)
+        }
     }
 
     /// Returns an operation that leads from one plan to another, or to the same.
-    pub fn of_operation(old: &'a CheckPlan, new: &'a CheckPlan, rehearsal: Rehearsal) -> Self {
-        Self { old, new, settings: Vec::new(), unseen: None, edited: Vec::new(), raised: Vec::new(), rehearsal }
+    pub fn of_operation(old: &'a CheckPlan, new: &'a CheckPlan, rehearsal: Rehearsal, accepted: &'a [Waiver]) -> Self {
+        let [edited, raised] = [Vec::new(), Vec::new()];
+        Self { old, new, settings: Vec::new(), paths: Vec::new(), edited, raised, rehearsal, accepted }
     }
 
     /// Returns what gets worse and needs no run to show it.
@@ -116,9 +130,6 @@ impl<'a> ProposedChange<'a> {
         if !settings.only.is_empty() {
             gate.verdict.headline.reason += " (with only the selected failures)";
         }
-        if let Some(clause) = unchecked::changes(&self.old.layout.deployment, &self.new.layout.deployment) {
-            gate.verdict.headline.reason += &format!("; {clause}");
-        }
 
         let advised = if settings.tries_changes { &findings.worse[..] } else { &[] };
         let trials = executor.try_changes(&advice_cases(&new.rows, advised, settings.is_thorough))?;
@@ -135,7 +146,7 @@ impl<'a> ProposedChange<'a> {
         Ok(CheckResult { status: gate.verdict.status, document, page })
     }
 
-    /// Returns the old side and the new one.
+    /// Returns the old side and the new one. They have no rows if no run could tell them apart.
     fn run_both(
         &self,
         settings: &RunSettings,
@@ -144,6 +155,10 @@ impl<'a> ProposedChange<'a> {
         let mut old_failures = settings.failures(self.old, self.new.fault_lengths())?;
         let mut new_failures = self.rehearsal.runs.clone();
         new_failures.extend(settings.failures(self.new, self.old.fault_lengths())?);
+        if regressions::removes_cluster(self.old, self.new) || are_same_runs(&old_failures, &new_failures) {
+            old_failures.clear();
+            new_failures.clear();
+        }
 
         // A typical incident counts only where the baseline does not have its setting.
         let known = universal_incidents(self.old, &old_failures);
@@ -161,6 +176,26 @@ impl<'a> ProposedChange<'a> {
         let new = CheckedSide { plan: self.new, rows: new_rows, repeats: SortedMap::new() };
         Ok((old, new))
     }
+}
+
+/// Returns whether both sides have the same scenarios, and each for the same applications and topics but new ones.
+fn are_same_runs(old: &[StandardFailure], new: &[StandardFailure]) -> bool {
+    // The files of a baseline are elsewhere.
+    let without_places = |failure: &StandardFailure| -> Result<Scenario, String> {
+        let mut scenario = failure.scenario.clone()?;
+        for question in &mut scenario.open_questions {
+            (question.file, question.line) = (None, None);
+        }
+        Ok(scenario)
+    };
+    let is_known = |topic: &String| old.iter().any(|failure| failure.scope.topics.contains(topic));
+    let is_same = |(before, after): (&StandardFailure, &StandardFailure)| {
+        before.name == after.name
+            && before.scope.clients == after.scope.clients
+            && !after.scope.topics.difference(&before.scope.topics).any(is_known)
+            && without_places(before) == without_places(after)
+    };
+    old.len() == new.len() && old.iter().zip(new).all(is_same)
 }
 
 /// Runs some rows of a side with further seeds.

@@ -2,14 +2,15 @@
 //!
 //! The scenario is an example, or has the nodes and topics of a running cluster, reduced as for a check.
 
+mod checks;
 mod scenario_text;
 pub(crate) mod starter;
 
 use crate::{
-    inputs::{RunningCluster, read_paths},
+    inputs::RunningCluster,
     plan::{CheckOptions, CheckPlan},
-    readers::{FileRole, ReadOptions},
 };
+use checks::ProjectChecks;
 use protocol::wording::counted;
 use runtime::task::block_on_real;
 use scenario::schema;
@@ -26,9 +27,11 @@ const DIRECTORY: &str = "scenarios";
 /// The name of the JSON Schema, which is beside the scenarios.
 pub(crate) const SCHEMA_FILE: &str = "scenario.schema.json";
 const WORKFLOW_FILE: &str = ".github/workflows/gregor.yml";
-/// A workflow for GitHub Actions that builds the `{commit}` of gregor's `{repository}`, checks `{check}` and runs the
-/// scenarios.
+/// A workflow for GitHub Actions that builds the `{commit}` of gregor's `{repository}`, has a step for each of the
+/// `{checks}`, and runs the scenarios.
 const WORKFLOW: &str = include_str!("init/workflow.yml");
+/// The step of that workflow that checks the `{arguments}`.
+const CHECK_STEP: &str = include_str!("init/check_step.yml");
 
 /// A file for the project.
 struct ProjectFile<'a> {
@@ -55,12 +58,12 @@ pub fn init_project(root: &Path, cluster: Option<&RunningCluster>, print: &dyn F
     };
 
     let project = if root.as_os_str().is_empty() { ".".to_owned() } else { root.display().to_string() };
-    let found = read_paths(&[(project.clone(), FileRole::Named)], &ReadOptions::default());
+    let checks = ProjectChecks::of_project(&project);
     let checkout = built_in::checkout();
     let workflow = WORKFLOW
         .replace("{repository}", checkout.repository)
         .replace("{commit}", checkout.commit)
-        .replace("{check}", if found.is_ok() { "." } else { "" });
+        .replace("      # {checks}\n", &check_steps(&checks.arguments));
     let writes_workflow = !exists(&root.join(WORKFLOW_FILE));
 
     let schema = schema::json();
@@ -81,14 +84,17 @@ pub fn init_project(root: &Path, cluster: Option<&RunningCluster>, print: &dyn F
     // A cluster may have a combination of properties that gregor rejects.
     loading::load_text(&path.to_string_lossy(), &starter.text)
         .map_err(|error| BatchError::Failed(format!("edit the scenario before you run it: {error}")))?;
-    if let Err(error) = &found {
-        print(&format!("\n{}", describe_check(&error.to_string())));
+    if !checks.obstacles.is_empty() {
+        print(&format!("\n{}", checks.obstacles.join("\n")));
+        print(&format!("To check it, name its files or directories in {WORKFLOW_FILE}:\n  check: \"PATH\""));
     }
     print(&format!("\nNext, run the scenario:\n  gregor sim run {}", scenarios.display()));
-    if found.is_ok() {
-        print(&format!(
-            "Then check your deployment, as the job does in each pull request:\n  gregor sim check {project}"
-        ));
+    if !checks.arguments.is_empty() {
+        let place = if project == "." { String::new() } else { format!(" in {project}") };
+        print(&format!("Then check your deployment{place}, as the job does in each pull request:"));
+        for arguments in &checks.arguments {
+            print(&format!("  gregor sim check {arguments}"));
+        }
     }
     Ok(())
 }
@@ -113,23 +119,10 @@ fn write_missing(files: &[ProjectFile<'_>], print: &dyn Fn(&str)) -> Result<(), 
     Ok(())
 }
 
-/// Says what to write in the job, if a check of the whole project ends with this error.
-fn describe_check(error: &str) -> String {
-    let (found, meaning, arguments) = if error.contains("several clusters") {
-        ("this project describes several clusters", "the file of one of them", ". --cluster FILE")
-    } else if error.contains("has no YAML") {
-        ("this project has no files of a deployment", "the files or directories of yours", "PATH")
-    } else {
-        (
-            "gregor cannot read a deployment from this project (`gregor sim check` says why)",
-            "the files or directories of yours",
-            "PATH",
-        )
-    };
-    format!(
-        "The job runs only the scenarios, because {found}.\n\
-         To check a deployment too, name {meaning} in {WORKFLOW_FILE}:\n  check: \"{arguments}\""
-    )
+/// Returns a step of the workflow for each check. Without any, one step is there to be filled in.
+fn check_steps(checks: &[String]) -> String {
+    let step = |arguments: &str| CHECK_STEP.replace("{arguments}", &serde_json::Value::from(arguments).to_string());
+    if checks.is_empty() { step("") } else { checks.iter().map(|arguments| step(arguments)).collect() }
 }
 
 /// Says from what the job builds gregor, and what the user must still do for that.
@@ -161,10 +154,6 @@ fn exists(path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        plan::tests::STRIMZI,
-        readers::{InputFile, read},
-    };
 
     #[test]
     fn description_of_source_asks_only_for_what_is_unknown() {
@@ -181,11 +170,9 @@ mod tests {
     }
 
     #[test]
-    fn project_with_several_clusters_is_told_how_to_choose_one() {
-        let file = |path: &str, text: &str| InputFile { path: path.into(), text: text.into(), role: FileRole::Found };
-        let compose = "services: { k: { image: apache/kafka } }";
-        let files = [file("compose.yaml", compose), file("k.yaml", STRIMZI)];
-        let error = read(&files, &ReadOptions::default(), &|_| None).unwrap_err();
-        assert!(describe_check(&error.to_string()).ends_with("check: \". --cluster FILE\""));
+    fn workflow_has_a_step_for_each_check() {
+        let steps = check_steps(&["dev".into(), "prod --cluster 'a b'".into()]);
+        assert!(steps.contains("check: \"dev\"\n") && steps.contains("check: \"prod --cluster 'a b'\"\n"), "{steps}");
+        assert!(WORKFLOW.contains("      # {checks}\n"));
     }
 }

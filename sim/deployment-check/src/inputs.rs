@@ -85,11 +85,19 @@ pub(crate) fn read_paths(paths: &[(String, FileRole)], options: &ReadOptions) ->
     for (path, role) in paths {
         files.extend(files_at(path, *role).map_err(BatchError::Usage)?);
     }
-    let open = |path: &str| loading::read_text(Path::new(path)).ok();
-    readers::read(&files, options, &open).map_err(|error| BatchError::Usage(error.to_string()))
+    readers::read(&files, options, &open_file).map_err(|error| BatchError::Usage(error.to_string()))
 }
 
-fn files_at(path: &str, role: FileRole) -> Result<Vec<InputFile>, String> {
+/// Returns the text of a file to which an input refers.
+pub(crate) fn open_file(path: &str) -> Option<String> {
+    loading::read_text(Path::new(path)).ok()
+}
+
+/// Returns the file at a path, or the files below it that may describe a deployment.
+///
+/// # Errors
+/// One cannot be read, or there is none.
+pub(crate) fn files_at(path: &str, role: FileRole) -> Result<Vec<InputFile>, String> {
     if path == "-" {
         let text = std::io::read_to_string(std::io::stdin()).map_err(|error| format!("standard input: {error}"))?;
         return Ok(vec![InputFile { path: "standard input".into(), text, role }]);

@@ -3,7 +3,11 @@
 //! Keys and units are Kafka's own, whatever the input called them. A key that is absent has Apache Kafka's default, or
 //! that of the client's library. Where a platform has another default, the key is present.
 
-use collections::{SortedMap, SortedSet};
+mod declaration;
+
+pub(crate) use declaration::{Acl, Declaration, DeclaredValue, Property, PropertyOwner, kind, path};
+
+use collections::SortedMap;
 use scenario::{ScenarioError, open_question::OpenQuestion};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -22,6 +26,10 @@ pub(crate) struct Deployment {
     pub zookeeper: Option<Origin>,
     /// The number of ZooKeeper servers that the brokers can use, if the input shows it.
     pub zookeeper_servers: Option<Setting<i32>>,
+    /// Present if ZooKeeper's data does not outlive its containers although that of the brokers does, with the place of
+    /// such a server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zookeeper_ephemeral: Option<Origin>,
     /// The levels of the features that are known, such as `eligible.leader.replicas.version`.
     pub features: SortedMap<String, i16>,
     /// The server properties of all nodes.
@@ -39,8 +47,10 @@ pub(crate) struct Deployment {
     pub assumptions: Vec<String>,
     /// What matters and could not be read. Each makes a result inconclusive.
     pub gaps: Vec<Gap>,
-    /// The files and resources that concern Kafka, and that no reader takes. A comparison names those that change.
-    pub unchecked: Vec<UncheckedInput>,
+    /// All that the files state about Kafka. It is empty for a running cluster, and for one that was saved.
+    // Version 0.1.0 saves an empty list under the other name.
+    #[serde(alias = "unchecked", skip_serializing_if = "Vec::is_empty")]
+    pub declarations: Vec<Declaration>,
 }
 
 impl Deployment {
@@ -327,7 +337,7 @@ impl fmt::Display for Origin {
 
 /// Something that can change any outcome, and that the input does not reveal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+// Version 0.1.0 saves a further field, which is empty.
 pub(crate) struct Gap {
     /// The name by which a user accepts it: the key of a property, or a word such as `command`.
     pub id: String,
@@ -341,9 +351,6 @@ pub(crate) struct Gap {
     pub remedy: String,
     /// The settings for which a default must not fail the check, because the missing input may set them.
     pub hides: Vec<HiddenSetting>,
-    /// The texts that were not understood, such as a script, by which a comparison notices an edit. They may have
-    /// secrets, so they are never shown or saved.
-    pub unread: SortedSet<String>,
 }
 
 impl Gap {
@@ -371,51 +378,4 @@ pub(crate) enum HiddenSetting {
     TopicConfig { topic: String, key: Option<String> },
     /// A property of a client, by the key of its library.
     ClientProperty { client: ClientName, key: String },
-}
-
-/// A file or a resource that no reader takes, such as a `KafkaUser`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct UncheckedInput {
-    /// The path of the file.
-    pub file: String,
-    /// The kind or the type of the resource, if it is one.
-    pub kind: Option<String>,
-    /// What it says, without comments. It may have secrets, so it is only compared, and never shown or saved.
-    pub content: String,
-}
-
-impl UncheckedInput {
-    /// Returns the name of its file.
-    pub fn file_name(&self) -> &str {
-        // Git names a file of a revision `main:users.yaml`.
-        self.file.rsplit(['/', ':']).next().unwrap_or_default()
-    }
-
-    /// Returns whether it tells kustomize which files to deploy.
-    pub fn is_kustomization(&self) -> bool {
-        self.file_name().starts_with("kustomization.")
-    }
-
-    /// Returns its keys and values, without the punctuation of YAML, JSON and variables.
-    pub fn words(&self) -> impl Iterator<Item = &str> {
-        let words = self.content.split(|symbol: char| symbol.is_whitespace() || ":=,{}[]\"'$\\".contains(symbol));
-        words.filter(|word| !word.is_empty())
-    }
-
-    /// Returns the environment variables that seem to decide how a Kafka client behaves, each with its value.
-    pub fn client_variables(&self) -> Vec<(&str, &str)> {
-        const DECISIVE: [&str; 8] =
-            ["PRODUCER", "CONSUMER", "ACKS", "ACK_MODE", "ACKMODE", "AUTO_COMMIT", "GROUP_ID", "IDEMPOTENCE"];
-        const INERT: [&str; 8] = ["BOOTSTRAP", "IMAGE", "PASSWORD", "SASL", "SECRET", "SECURITY", "SSL", "VERSION"];
-        let is_of_client = |name: &str| {
-            let has_any = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
-            name.contains("KAFKA") && (has_any(&DECISIVE) || name.contains("KAFKA_PROPERTIES")) && !has_any(&INERT)
-        };
-
-        // Kubernetes writes `name: A, value: B`.
-        let mut words = Vec::from_iter(self.words().filter(|word| *word != "value"));
-        words.push("");
-        words.windows(2).map(|pair| (pair[0], pair[1])).filter(|&(name, _)| is_of_client(name)).collect()
-    }
 }

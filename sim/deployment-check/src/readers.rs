@@ -4,11 +4,13 @@
 //! Boot's configuration and Terraform's JSON.
 //!
 //! A reader works out which properties Kafka would get. It does not judge them: a scenario does that. What a reader
-//! fills in becomes one of [`Deployment::assumptions`], and what it cannot know becomes a [`Gap`].
+//! fills in becomes one of [`Deployment::assumptions`], and what it cannot know becomes a [`Gap`]. All that the files
+//! state about Kafka also becomes a [`Declaration`], for a comparison.
 
 mod compose;
 mod detection;
 mod keys;
+mod kubernetes;
 mod nodes;
 mod properties;
 mod refusal;
@@ -20,13 +22,19 @@ mod terraform;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod unread;
 mod variables;
 
 pub use detection::may_describe_deployment;
-pub(crate) use nodes::{ID_KEYS, ZOOKEEPER};
-pub(crate) use spring::IGNORED_KEYS;
+pub(crate) use keys::{is_assignment, may_hold_secret, remove_secrets};
+pub(crate) use nodes::{ID_KEYS, ZOOKEEPER, version_numbers};
+pub(crate) use refusal::UNREAD_FILE;
+pub(crate) use strimzi::quantity;
+#[cfg(test)]
+pub(crate) use tree::variants::variants;
+pub(crate) use variables::unresolved;
 
-use crate::model::{Client, Deployment, Gap, Origin, Platform, Settings, Topic, UncheckedInput};
+use crate::model::{Client, Declaration, Deployment, Gap, Origin, Platform, Settings, Topic};
 use collections::{SortedMap, SortedSet};
 use detection::Sources;
 use protocol::wording::counted;
@@ -87,8 +95,6 @@ pub(crate) struct Reading {
     /// A line for each file or resource that mentions Kafka, and is no part of the deployment, and for each unused
     /// variable.
     pub skipped: Vec<String>,
-    /// The input files that may concern Kafka, and the properties files to which they refer.
-    pub files: Vec<InputFile>,
     /// An active profile that no file mentions. In a baseline that is no mistake, because the change may add it.
     pub unknown_profile: Option<String>,
 }
@@ -103,7 +109,12 @@ struct Context<'a> {
     opened: RefCell<SortedMap<String, InputFile>>,
 }
 
-impl Context<'_> {
+impl<'a> Context<'a> {
+    fn new(options: &'a ReadOptions, open: &'a dyn Fn(&str) -> Option<String>) -> Self {
+        let unused_variables = RefCell::new(options.variables.keys().cloned().collect());
+        Self { options, open, unused_variables, opened: RefCell::default() }
+    }
+
     pub fn variable(&self, name: &str) -> Option<String> {
         self.unused_variables.borrow_mut().remove(name);
         self.options.variables.get(name).cloned()
@@ -111,12 +122,16 @@ impl Context<'_> {
 
     /// Returns the file to which the file `from` refers by a relative path, if it can be read.
     pub fn open(&self, from: &str, reference: &str) -> Option<InputFile> {
-        let joined = directory(from).join(reference.trim_start_matches("./"));
-        let path = PathBuf::from_iter(joined.components()).display().to_string();
-        let text = (self.open)(&path)?;
-        let file = InputFile { text, path, role: FileRole::Found };
+        let file = self.peek(from, reference)?;
         self.opened.borrow_mut().insert(file.path.clone(), file.clone());
         Some(file)
+    }
+
+    /// Like [`Self::open`], for a file that is only compared, and so does not count as read.
+    pub fn peek(&self, from: &str, reference: &str) -> Option<InputFile> {
+        let joined = directory(from).join(reference.trim_start_matches("./"));
+        let path = PathBuf::from_iter(joined.components()).display().to_string();
+        Some(InputFile { text: (self.open)(&path)?, path, role: FileRole::Found })
     }
 
     /// Returns whether another file has referred to this one. A path would not identify it, because of `..` and links.
@@ -141,8 +156,8 @@ struct Findings {
     pub clients: Vec<Client>,
     pub assumptions: Vec<String>,
     pub gaps: Vec<Gap>,
-    /// The resources that no reader takes, of files that are read.
-    pub unchecked: Vec<UncheckedInput>,
+    /// Those that belong neither to one of the clusters nor to one of the topics.
+    pub declarations: Vec<Declaration>,
     /// The profiles that the files mention.
     pub profiles: SortedSet<String>,
     /// Why files of a directory were not read.
@@ -162,6 +177,7 @@ struct FoundTopic {
     /// The Strimzi cluster that its label names.
     pub cluster: Option<String>,
     pub topic: Topic,
+    pub declaration: Declaration,
 }
 
 impl Findings {
@@ -175,9 +191,6 @@ impl Findings {
         }
         if refusal.matters || detection::mentions_kafka(file) {
             self.refusals.push(refusal);
-        } else if refusal.unchecked.is_kustomization() {
-            // It may list the files of topics without a word about Kafka.
-            self.unchecked.push(*refusal.unchecked);
         }
         Ok(())
     }
@@ -198,43 +211,8 @@ pub(crate) fn read(
     options: &ReadOptions,
     open: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Reading, ScenarioError> {
-    let unused_variables = RefCell::new(options.variables.keys().cloned().collect());
-    let context = Context { options, open, unused_variables, opened: RefCell::default() };
-    let mut findings = Findings::default();
-    let mut sources = Sources::default();
-    let inputs = Vec::from_iter(files.iter().filter(|file| file.role != FileRole::Found || !refusal::is_report(file)));
-    let mut scripts = Vec::new();
-    for &file in &inputs {
-        match sources.add(file) {
-            Ok(()) => {}
-            Err(refusal) if file.role == FileRole::Found && refusal::is_script(file) => scripts.push((file, refusal)),
-            Err(refusal) => findings.refuse(file, refusal)?,
-        }
-    }
-    for refusal in sources.beside_strimzi {
-        if refusal.matters {
-            findings.refusals.push(refusal);
-        } else {
-            findings.unchecked.push(*refusal.unchecked);
-        }
-    }
-
-    findings.clusters = sources.saved;
-    properties::read(sources.properties, &context, &mut findings)?;
-    strimzi::read(sources.strimzi, &context, &mut findings)?;
-    compose::read(&sources.compose, &context, &mut findings)?;
-    if options.cluster.is_none() {
-        findings.clusters.retain(|cluster| !cluster.is_mounted(&inputs, &context));
-    }
-    spring::read(sources.spring, &context, &mut findings)?;
-    // A script that a service of Compose runs has been read.
-    scripts.retain(|(file, _)| !context.has_opened(file));
-    for (file, refusal) in scripts {
-        findings.refuse(file, refusal)?;
-    }
-    let mut earlier = findings.clone();
-    let has_earlier = terraform::read(&sources.terraform, Side::Before, &mut earlier)?;
-    terraform::read(&sources.terraform, Side::After, &mut findings)?;
+    let context = Context::new(options, open);
+    let FoundSides { after: findings, before: earlier } = find(files, &context)?;
 
     if findings.is_empty() && !files.is_empty() {
         let closest = findings.refusals.iter().find(|refusal| refusal.matters);
@@ -243,25 +221,91 @@ pub(crate) fn read(
     }
     let unknown_profile = options.profiles.iter().find(|profile| !findings.profiles.contains(*profile)).cloned();
 
-    let is_created = findings.clusters.iter().any(|cluster| cluster.is_selected(options))
-        && !earlier.clusters.iter().any(|cluster| cluster.is_selected(options));
-    let mut reading = merge(findings, options)?;
+    let has_cluster = |findings: &Findings| findings.clusters.iter().any(|cluster| cluster.is_selected(options));
+    let earlier = earlier.filter(|earlier| has_cluster(earlier) || !has_cluster(&findings));
+    let mut reading = merge(findings, files, &context)?;
     reading.unknown_profile = unknown_profile;
-    reading.files = inputs.into_iter().cloned().collect();
-    let concerns_kafka = |file: &InputFile| detection::mentions_kafka(file) || refusal::declares_topics(file);
-    reading.files.retain(|file| file.role != FileRole::Found || concerns_kafka(file));
-    for file in context.opened.into_inner().into_values().filter(|file| file.path.ends_with(".properties")) {
-        if files.iter().all(|input| input.text != file.text) {
-            reading.files.push(file);
-        }
+    if let Some(earlier) = earlier {
+        reading.before = Some(merge(earlier, files, &context)?.deployment);
     }
     for name in context.unused_variables.into_inner() {
         reading.skipped.push(format!("skipped --var {name}: no setting of Kafka in the files uses it"));
     }
-    if has_earlier && !is_created {
-        reading.before = Some(merge(earlier, options)?.deployment);
-    }
     Ok(reading)
+}
+
+/// A cluster that some files describe.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ClusterPlace {
+    /// Its name, or that of its first service or file.
+    pub name: String,
+    /// The file that declares it.
+    pub file: String,
+    /// Whether that is a node pool of Strimzi, whose `Kafka` is not among the files.
+    pub is_only_pool: bool,
+}
+
+/// Returns the clusters among which `--cluster` chooses.
+///
+/// # Errors
+/// A file is invalid.
+pub(crate) fn clusters(
+    files: &[InputFile],
+    open: &dyn Fn(&str) -> Option<String>,
+) -> Result<Vec<ClusterPlace>, ScenarioError> {
+    let found = find(files, &Context::new(&ReadOptions::default(), open))?.after.clusters;
+    let place = |FoundCluster { name, origin, deployment }| {
+        let is_only_pool = matches!(&deployment, Err(error) if error.message.contains(strimzi::WITHOUT_CLUSTER));
+        ClusterPlace { name, file: origin.file, is_only_pool }
+    };
+    Ok(found.into_iter().map(place).collect())
+}
+
+/// What the files have after a Terraform plan, and before it if they have one.
+struct FoundSides {
+    after: Findings,
+    before: Option<Findings>,
+}
+
+/// Hands each file to its reader.
+fn find(files: &[InputFile], context: &Context<'_>) -> Result<FoundSides, ScenarioError> {
+    let mut findings = Findings::default();
+    let mut sources = Sources::default();
+    let inputs = Vec::from_iter(files.iter().filter(|file| file.role != FileRole::Found || !refusal::is_report(file)));
+    let mut refused = Vec::new();
+    for &file in &inputs {
+        match sources.add(file) {
+            Ok(()) => {}
+            Err(refusal) if file.role == FileRole::Found => refused.push((file, refusal)),
+            Err(refusal) => return Err(refusal.error()),
+        }
+    }
+    for (file, resource) in &sources.beside_strimzi {
+        findings.refusals.extend(Some(refusal::of_resource(file, resource)).filter(|refusal| refusal.matters));
+        findings.declarations.extend(kubernetes::declarations(resource));
+    }
+
+    findings.clusters = sources.saved;
+    properties::read(sources.properties, context, &mut findings)?;
+    strimzi::read(sources.strimzi, context, &mut findings)?;
+    compose::read(&sources.compose, context, &mut findings)?;
+    if context.options.cluster.is_none() {
+        findings.clusters.retain(|cluster| !cluster.is_mounted(&inputs, context));
+    }
+    spring::read(sources.spring, context, &mut findings)?;
+
+    // A script that a service of Compose runs has been read.
+    refused.retain(|(file, _)| !(refusal::is_script(file) && context.has_opened(file)));
+    sources.skipped.extend(refused.iter().map(|(file, _)| *file));
+    findings.declarations.extend(unread::declarations(&sources.skipped));
+    for (file, refusal) in refused {
+        findings.refuse(file, refusal)?;
+    }
+
+    let mut earlier = findings.clone();
+    let has_earlier = terraform::read(&sources.terraform, Side::Before, &mut earlier)?;
+    terraform::read(&sources.terraform, Side::After, &mut findings)?;
+    Ok(FoundSides { after: findings, before: has_earlier.then_some(earlier) })
 }
 
 impl FoundCluster {
@@ -309,29 +353,41 @@ pub(crate) fn shortened(names: &[String]) -> String {
     }
 }
 
-fn merge(findings: Findings, options: &ReadOptions) -> Result<Reading, ScenarioError> {
+fn merge(findings: Findings, files: &[InputFile], context: &Context<'_>) -> Result<Reading, ScenarioError> {
+    let options = context.options;
     let mut deployment = select_cluster(&findings, options)?;
+    let is_saved = deployment != Deployment::default() && deployment.declarations.is_empty();
     deployment.clients.extend(findings.clients);
     deployment.assumptions.extend(findings.assumptions);
     deployment.gaps.extend(findings.gaps);
-    deployment.unchecked = findings.unchecked;
 
     let label = match deployment.platform {
         Platform::Strimzi => deployment.name.clone(),
         _ => options.cluster.clone(),
     };
+    let is_foreign = |cluster: Option<&str>| cluster.zip(label.as_deref()).is_some_and(|(own, label)| own != label);
     let mut foreign_topics = Vec::new();
-    for FoundTopic { cluster, topic } in findings.topics {
-        if cluster.is_some() && label.is_some() && cluster != label {
+    for FoundTopic { cluster, topic, declaration } in findings.topics {
+        if is_foreign(cluster.as_deref()) {
             foreign_topics.push(topic.name);
         } else {
             add_topic(&mut deployment, topic)?;
+            deployment.declarations.push(declaration);
         }
+    }
+
+    let own = findings.declarations.into_iter().filter(|declaration| !is_foreign(strimzi::cluster_of(declaration)));
+    deployment.declarations.extend(own);
+    let kustomizations = files.iter().filter(|file| kubernetes::is_kustomization(file));
+    let listings = kustomizations.filter_map(|file| kubernetes::kustomization(file, &deployment.declarations, context));
+    let listings = Vec::from_iter(listings);
+    deployment.declarations.extend(listings);
+    if is_saved {
+        deployment.declarations.clear();
     }
 
     let mut unread = Vec::new();
     for refusal in findings.refusals {
-        deployment.unchecked.push(UncheckedInput::clone(&refusal.unchecked));
         if refusal.matters {
             deployment.gaps.push(refusal.gap());
         } else {
@@ -350,17 +406,8 @@ fn merge(findings: Findings, options: &ReadOptions) -> Result<Reading, ScenarioE
 
     keys::remove_unresolved(&mut deployment);
     keys::remove_secrets(&mut deployment);
-    imply_tiered_storage(&mut deployment);
     remove_repetitions(&mut deployment);
-    Ok(Reading { deployment, before: None, skipped, files: Vec::new(), unknown_profile: None })
-}
-
-/// A tiered topic shows that its cluster has tiered storage, although the files of a managed one do not say so.
-fn imply_tiered_storage(deployment: &mut Deployment) {
-    let mut stated = deployment.topics.iter().filter_map(|topic| topic.config.get("remote.storage.enable"));
-    if let Some(enabled) = stated.find(|setting| setting.value.eq_ignore_ascii_case("true")) {
-        deployment.config.entry("remote.log.storage.system.enable".into()).or_insert_with(|| enabled.clone());
-    }
+    Ok(Reading { deployment, before: None, skipped, unknown_profile: None })
 }
 
 fn add_topic(deployment: &mut Deployment, topic: Topic) -> Result<(), ScenarioError> {
@@ -392,7 +439,6 @@ fn remove_repetitions(deployment: &mut Deployment) {
             deployment.gaps.push(gap);
             continue;
         };
-        first.unread.extend(gap.unread);
         for hidden in gap.hides {
             if !first.hides.contains(&hidden) {
                 first.hides.push(hidden);

@@ -85,6 +85,8 @@ pub(crate) struct CheckVerdict {
     pub open_questions: Vec<OpenQuestion>,
     /// The waivers that have closed a question.
     pub accepted: SortedSet<Waiver>,
+    /// Those with which the user has accepted that a change makes something worse.
+    pub accepted_findings: SortedSet<Waiver>,
     /// A loss that this version of Kafka has with any settings, and its cure. It fails no check.
     pub known_risk: Option<String>,
     /// What the check covers and what it does not, in one line.
@@ -141,6 +143,7 @@ impl CheckVerdict {
             weaknesses,
             open_questions,
             accepted,
+            accepted_findings: SortedSet::new(),
             known_risk: limits::known_risk(plan),
             coverage: limits::coverage(plan),
         };
@@ -148,7 +151,7 @@ impl CheckVerdict {
         verdict
     }
 
-    /// Counts the known risk and the accepted questions in a new headline, if that says `ok`.
+    /// Counts the known risk and what the user has accepted in a new headline, if that says `ok`.
     pub fn add_reservations(&mut self) {
         let mut reservations = Vec::new();
         if self.known_risk.is_some() {
@@ -156,6 +159,9 @@ impl CheckVerdict {
         }
         if !self.accepted.is_empty() {
             reservations.push(counted(self.accepted.len(), "accepted question"));
+        }
+        if !self.accepted_findings.is_empty() {
+            reservations.push(counted(self.accepted_findings.len(), "accepted finding"));
         }
         if self.status == CheckStatus::Ok && !reservations.is_empty() {
             self.headline.label += &format!(", with {}", reservations.join(" and "));

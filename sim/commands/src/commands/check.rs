@@ -78,7 +78,8 @@ The result is ok (exit code 0) if the clients ride out the failure of any one no
 loses an acknowledged record. It is FAIL (1) with a weakness, and INCONCLUSIVE (7) if Kafka might do worse than the \
 runs, or if a part of the input could not be read. Capacity, faulty hardware, credentials and ACLs are not checked.
 
-With a baseline or a rehearsal, only what gets worse is a FAIL.";
+With a baseline or a rehearsal, only what gets worse is a FAIL. With a baseline, a changed value that no rule or run \
+judges is INCONCLUSIVE, unless it is of a harmless kind.";
 
 const CLUSTER_EXAMPLES: &str = "  gregor sim check -b kafka-1:9092 --command-config admin.properties
   gregor sim check -b kafka-1:9092 --drain 4,5 --throttle 50MB";
@@ -142,7 +143,7 @@ pub struct CheckArgs {
     /// The longest outage that the failure of one node or zone may cause (default: 45s)
     #[arg(long, value_name = "DURATION", value_parser = TimeSpan::parse)]
     max_outage: Option<TimeSpan>,
-    /// Accept an open question that you have looked into, until its value changes (repeatable)
+    /// Accept an open question, or what a change makes worse, until its value changes; the report names it (repeatable)
     #[arg(long, num_args = 2, value_names = ["ID[=VALUE]", "REASON"])]
     accept: Vec<String>,
     /// Run each failure with this many seeds, and show the worst outcomes

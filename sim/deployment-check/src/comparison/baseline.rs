@@ -4,7 +4,7 @@ use crate::{
     inputs::{CheckInput, Revision, read_paths},
     model::Deployment,
     plan::{CheckOptions, CheckPlan},
-    readers::{FileRole, InputFile},
+    readers::FileRole,
 };
 use sim::batch::BatchError;
 use std::path::Path;
@@ -24,8 +24,6 @@ pub(crate) struct Baseline {
     pub deployment: Deployment,
     /// Its static results.
     pub plan: CheckPlan,
-    /// The files from which it was read.
-    pub files: Vec<InputFile>,
 }
 
 impl Baseline {
@@ -50,12 +48,11 @@ impl Baseline {
     /// compared.
     fn planned(
         mut deployment: Deployment,
-        files: Vec<InputFile>,
         options: &CheckOptions,
         notes: &mut Vec<String>,
     ) -> Result<Self, BatchError> {
         if let Ok(plan) = CheckPlan::runnable(&deployment, options) {
-            return Ok(Self { deployment, plan, files });
+            return Ok(Self { deployment, plan });
         }
 
         let clients = std::mem::take(&mut deployment.clients);
@@ -72,7 +69,7 @@ impl Baseline {
             }
         }
         let plan = CheckPlan::runnable(&deployment, options)?;
-        Ok(Self { deployment, plan, files })
+        Ok(Self { deployment, plan })
     }
 
     fn at_paths(
@@ -88,8 +85,8 @@ impl Baseline {
         paths.extend(of_clients.cloned());
 
         let new = &input.reading;
-        let (deployment, files) = if paths == input.paths && !input.has_running_cluster {
-            (new.before.clone(), new.files.clone())
+        let deployment = if paths == input.paths && !input.has_running_cluster {
+            new.before.clone()
         } else {
             let old = read_paths(&paths, &input.options)?;
             // The same plan may come with other files, such as those of the clients.
@@ -98,14 +95,14 @@ impl Baseline {
                 .as_ref()
                 .zip(new.before.as_ref())
                 .is_some_and(|(old, new)| old.nodes == new.nodes && old.topics == new.topics);
-            (if is_same_plan { old.before } else { Some(old.deployment) }, old.files)
+            if is_same_plan { old.before } else { Some(old.deployment) }
         };
 
         let Some(deployment) = deployment else {
             notes.push("There is no baseline, because it is the input itself, which has no earlier state.".into());
             return Ok(None);
         };
-        let baseline = Self::planned(deployment, files, options, notes);
+        let baseline = Self::planned(deployment, options, notes);
         baseline.map(Some).map_err(|error| BatchError::Usage(format!("in the baseline: {error}")))
     }
 
@@ -137,7 +134,7 @@ impl Baseline {
 
         let baseline = read_paths(&copies, &input.options).and_then(|reading| {
             let deployment = revision.rename_origins(&reading.deployment)?;
-            Self::planned(deployment, reading.files, options, notes)
+            Self::planned(deployment, options, notes)
         });
         if let Err(error) = &baseline {
             let cause = revision.rename_copies(&error.to_string());
@@ -195,7 +192,7 @@ mod tests {
         }
 
         let mut notes = Vec::new();
-        let baseline = Baseline::planned(old, Vec::new(), &CheckOptions::default(), &mut notes).unwrap();
+        let baseline = Baseline::planned(old, &CheckOptions::default(), &mut notes).unwrap();
         let roles = Vec::from_iter(baseline.deployment.clients.iter().map(|client| client.role));
         assert_eq!(roles, [ClientRole::Producer]);
         assert!(baseline.plan.layout.partitions_of("payments").next().is_some());

@@ -5,25 +5,49 @@ use super::{
     regressions,
 };
 use crate::verdict::shortfalls::{harm, worst_amounts};
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
+use protocol::topic_name::is_internal;
+
+/// A weakness or a loss that a change removes.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Cure {
+    /// What the baseline has, in whole sentences.
+    pub what: String,
+    /// The topics that no longer have it. It is empty for a weakness of the quorum.
+    pub topics: SortedSet<String>,
+}
+
+impl Cure {
+    /// Returns whether a topic gains by it. All depend on the quorum and on the internal topics.
+    pub fn concerns(&self, topic: &str) -> bool {
+        self.topics.is_empty() || self.topics.iter().any(|cured| cured == topic || is_internal(cured))
+    }
+}
 
 /// Describes what `old` has and `new` does not: the static weaknesses, and then the outcomes of runs. A change is a cure
 /// unless there is nothing.
-pub(super) fn between(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<String> {
-    let mut values: SortedMap<(OutcomeName, String), Vec<(&str, u64)>> = SortedMap::new();
+pub(super) fn between(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<Cure> {
     // What a change makes better is what its reversal would make worse.
-    for reversal in differences::between(new, old).iter().filter(|reversal| is_removed(reversal, old, new)) {
-        let Difference { row, scope, outcome, after, .. } = reversal;
-        values.entry((*outcome, old.plan.label(scope))).or_default().push((old.rows[*row].failure.name, *after));
+    let reversals = differences::between(new, old);
+    let mut groups: SortedMap<(OutcomeName, String), Vec<&Difference>> = SortedMap::new();
+    for reversal in reversals.iter().filter(|reversal| is_removed(reversal, old, new)) {
+        groups.entry((reversal.outcome, old.plan.label(&reversal.scope))).or_default().push(reversal);
     }
 
-    let mut sentences = regressions::cured(old.plan, new.plan);
-    for ((outcome, label), values) in values {
+    let mut cures = regressions::cured(old.plan, new.plan);
+    for ((outcome, label), alike) in groups {
+        let values = Vec::from_iter(alike.iter().map(|found| (old.rows[found.row].failure.name, found.after)));
         let whose = if label.is_empty() { String::new() } else { format!(" for {label}") };
-        sentences.push(format!("{}{whose}: {}.", harm(outcome), worst_amounts(outcome, &values).join(", ")));
+        let what = format!("{}{whose}: {}.", harm(outcome), worst_amounts(outcome, &values).join(", "));
+        let mut topics = SortedSet::from_iter(alike.iter().flat_map(|found| found.scope.topics.clone()));
+        // The example topic of a baseline without any stands for the first real ones.
+        if old.plan.layout.example_note().is_some() {
+            topics.extend(new.plan.layout.deployment.topics.iter().map(|topic| topic.name.clone()));
+        }
+        cures.push(Cure { what, topics });
     }
-    sentences
+    cures
 }
 
 /// Returns whether an outcome was a weakness or a loss, and is none any more. In a difference of the `reversal`, the

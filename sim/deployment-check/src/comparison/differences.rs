@@ -3,7 +3,7 @@
 //! A change can move a topic into another class, so rows are matched by the topics and applications that they stand for.
 //! Any change also shifts the timing of a run. A difference therefore counts only once further seeds have confirmed it.
 
-use super::pairing::ClientPair;
+use super::{new_topics, pairing::ClientPair};
 use crate::{
     plan::CheckPlan,
     rehearsal::CRASH_DURING_MOVE,
@@ -76,6 +76,11 @@ impl CheckedSide<'_> {
         rows.into_iter().min_by_key(|row| (!self.rows[*row].is_complete(), self.broken_promises(*row).len()))
     }
 
+    /// Returns the complete row that breaks the most.
+    fn worst_of(&self, rows: Vec<usize>) -> Option<usize> {
+        rows.into_iter().max_by_key(|row| (self.rows[*row].is_complete(), self.broken_promises(*row).len()))
+    }
+
     fn whole_scope(&self) -> FailureScope {
         let mut scope = FailureScope::default();
         for subject in &self.plan.subjects {
@@ -112,7 +117,7 @@ pub(super) struct Difference {
 struct Counterpart {
     row: Option<usize>,
     /// Whether the baseline lacks the topic, the application or the rehearsal. Only a broken promise counts then, and
-    /// only if the baseline does better somewhere.
+    /// only if that row keeps it.
     is_stand_in: bool,
 }
 
@@ -129,6 +134,7 @@ pub(super) fn between(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<Diffe
     // If a side has only the example topic or the default clients, those stand for all of the other side.
     let shares_topics = !old_scope.topics.is_disjoint(&new_scope.topics);
     let shares_clients = !pairs.is_empty();
+    let excused = new_topics::all_excused(old.plan, new.plan);
 
     let mut found = Vec::new();
     for (row, checked) in new.rows.iter().enumerate().filter(|(_, checked)| checked.is_complete()) {
@@ -137,13 +143,19 @@ pub(super) fn between(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<Diffe
             for topic in &checked.failure.scope.topics {
                 let old_topic = old_scope.topics.get(topic);
                 let is_added_client = shares_clients && old_client.is_none();
-                let is_added = is_added_client || (shares_topics && old_topic.is_none());
+                let is_added_topic = shares_topics && old_topic.is_none();
+                // The standard failures would only show the weakness again for which the topic is not to blame.
+                if is_added_topic && !is_added_client && excused.contains(topic) && checked.failure.incident.is_none() {
+                    continue;
+                }
                 let candidates = old.rows_for(baseline_name(&checked.failure), old_topic, old_client.as_ref());
                 let counterpart = if is_added_client && new.loses_by_acks(row) {
                     // That other applications have the same setting is no excuse: the weakness spreads.
                     Counterpart { row: None, is_stand_in: true }
-                } else if is_added || is_rehearsal(&checked.failure) {
+                } else if is_added_client || is_rehearsal(&checked.failure) {
                     Counterpart { row: old.best_of(candidates), is_stand_in: true }
+                } else if is_added_topic {
+                    Counterpart { row: old.worst_of(candidates), is_stand_in: true }
                 } else {
                     // A topic whose partitions differ has several rows.
                     let siblings = new.rows_for(checked.failure.name, Some(topic), Some(client));

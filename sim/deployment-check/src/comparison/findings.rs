@@ -1,7 +1,7 @@
 //! Sorts the results of both sides into what a change cures, what it makes worse, and the price of its cure.
 
 use super::{
-    cures,
+    cures::{self, Cure},
     differences::{self, CheckedSide, Difference},
     prices,
 };
@@ -11,8 +11,8 @@ use sim::batch::BatchError;
 /// How the runs of a deployment compare with those of its baseline.
 #[derive(Default)]
 pub(super) struct RunFindings {
-    /// A sentence for each weakness or loss that the change removes, also for one that needs no run.
-    pub cured: Vec<String>,
+    /// The weaknesses and the losses that the change removes, also those that need no run.
+    pub cured: Vec<Cure>,
     /// The outcomes that get worse, in the order of their rows.
     pub worse: Vec<Difference>,
     /// Those that were worse with too few seeds.
@@ -38,7 +38,8 @@ impl RunFindings {
         let mut controls = Vec::new();
         let mut suspects = Vec::new();
         for found in differences::between(old, new) {
-            let control = if cured.is_empty() { None } else { prices::control(old, new, &found) };
+            let is_cured = found.scope.topics.iter().all(|topic| cured.iter().any(|cure| cure.concerns(topic)));
+            let control = if is_cured { prices::control(old, new, &found) } else { None };
             suspects.push((found, control.is_some().then_some(controls.len())));
             controls.extend(control);
         }

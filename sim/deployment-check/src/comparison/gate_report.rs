@@ -2,15 +2,19 @@
 
 use super::{
     ProposedChange,
+    acceptance::FindingName,
     changes::SettingChange,
     differences::{self, CheckedSide, Difference},
     findings::RunFindings,
+    hidden, new_topics,
+    paths::{self, ChangedPath, Treatment},
     regressions,
     uncertainty::{self, ChangeQuestions},
 };
 use crate::{
+    model::Gap,
     plan::{Weakness, some_names},
-    readers::IGNORED_KEYS,
+    readers::shortened,
     report::{
         CheckReport,
         page::{Block, Cell, Section},
@@ -20,17 +24,24 @@ use crate::{
     runs::CheckedFailure,
     verdict::{CheckStatus, CheckVerdict, Headline},
 };
+use collections::{SortedMap, SortedSet};
 use protocol::wording::{counted, counted_as};
 use scenario::open_question::OpenQuestion;
 use serde_json::{Value, json};
-use sim::{report::text, search::driver};
+use sim::{
+    report::{advice::AdviceItem, text},
+    search::driver,
+};
 
 /// Follows the table of the costs that do not fail a cure.
 const PRICE_LEGEND: &str = "A sound cluster has these costs too, with the same clients. They do not fail the check.";
 
+/// Takes the place of the runs.
+const SAME_RUNS: &str = "No run was needed: both sides give the same scenarios.";
+
 /// The result of a comparison.
 pub(super) struct GateReport<'a> {
-    /// The verdict. Its weaknesses are the static results that get worse.
+    /// The verdict. Its weaknesses are the static results that get worse, and that the user has not accepted.
     pub verdict: CheckVerdict,
     /// All weaknesses of the new side, as a check without a baseline finds them.
     weaknesses: Vec<Weakness>,
@@ -38,6 +49,8 @@ pub(super) struct GateReport<'a> {
     old_questions: Vec<OpenQuestion>,
     /// The open questions about inputs that the change removes.
     removed_questions: Vec<OpenQuestion>,
+    /// All that gets worse, each with the words for it.
+    worse: SortedMap<FindingName, String>,
     findings: &'a RunFindings,
     change: &'a ProposedChange<'a>,
     old: &'a CheckedSide<'a>,
@@ -55,20 +68,33 @@ impl<'a> GateReport<'a> {
         let mut verdict = CheckVerdict::of(new.plan, &new.rows, &[]);
         let weaknesses = std::mem::replace(&mut verdict.weaknesses, change.static_regressions());
 
+        let mut worse = SortedMap::new();
+        for weakness in &verdict.weaknesses {
+            worse.insert(FindingName::of_weakness(weakness, &change.settings), weakness.what.clone());
+        }
+        for Difference { outcome, .. } in &findings.worse {
+            let words = format!("In the runs, {} gets worse.", outcome.key().replace('_', " "));
+            worse.insert(FindingName::of_outcome(*outcome, &findings.worse, &change.settings), words);
+        }
+        verdict.accepted_findings =
+            worse.keys().filter_map(|name| name.accepted_by(change.accepted)).cloned().collect();
+        let is_accepted = |name: FindingName| name.accepted_by(change.accepted).is_some();
+        verdict.weaknesses.retain(|weakness| !is_accepted(FindingName::of_weakness(weakness, &change.settings)));
+
         let of_new = std::mem::take(&mut verdict.open_questions);
-        let ChangeQuestions { open, old: old_questions, removed: removed_questions } =
+        let ChangeQuestions { mut open, old: old_questions, removed: removed_questions } =
             ChangeQuestions::sort(&of_new, old, new, findings, &change.edited);
+        open.extend(unjudged_paths(change, &open));
         for question in open.into_iter().chain(change.raised.iter().cloned()) {
-            let mut waivers = new.plan.subjects.iter().flat_map(|subject| &subject.base.accept);
-            let waiver = waivers.find(|waiver| waiver.covers(&question));
-            if let Some(waiver) = waiver {
+            if let Some(waiver) = change.accepted.iter().find(|waiver| waiver.covers(&question)) {
                 verdict.accepted.insert(waiver.clone());
             } else {
                 verdict.open_questions.push(question);
             }
         }
 
-        let mut report = Self { verdict, weaknesses, old_questions, removed_questions, findings, change, old, new };
+        let mut report =
+            Self { verdict, weaknesses, old_questions, removed_questions, worse, findings, change, old, new };
         let (status, reason) = report.conclude();
         report.verdict.status = status;
         report.verdict.headline = Headline::new(status, reason);
@@ -84,7 +110,11 @@ impl<'a> GateReport<'a> {
     fn conclude(&self) -> (CheckStatus, String) {
         let unfinished: Vec<_> = self.all_rows().filter_map(CheckedFailure::failed_run).map(|(_, run)| run).collect();
         let no_result = format!("no result for {}", counted(unfinished.len(), "run"));
-        let regressions = self.verdict.weaknesses.len() + self.findings.worse.len();
+        let is_failing = |found: &&Difference| {
+            let name = FindingName::of_outcome(found.outcome, &self.findings.worse, &self.change.settings);
+            name.accepted_by(self.change.accepted).is_none()
+        };
+        let regressions = self.verdict.weaknesses.len() + self.findings.worse.iter().filter(is_failing).count();
         let missing = uncertainty::missing_results(self.old, self.new);
         let questions = self.verdict.open_questions.len();
 
@@ -98,23 +128,28 @@ impl<'a> GateReport<'a> {
         } else if missing > 0 {
             (CheckStatus::Inconclusive, format!("no result for {}", counted(missing, "run")))
         } else if questions > 0 {
-            (
-                CheckStatus::Inconclusive,
-                format!("no run got worse, but {}", counted_as(questions, "question is open", "questions are open")),
-            )
+            let open = counted_as(questions, "question is open", "questions are open");
+            (CheckStatus::Inconclusive, format!("{} is known to get worse, but {open}", self.nothing()))
         } else {
             (CheckStatus::Ok, self.passing_reason())
         }
     }
 
+    fn nothing(&self) -> &'static str {
+        if self.verdict.accepted_findings.is_empty() { "nothing" } else { "nothing else" }
+    }
+
     fn passing_reason(&self) -> String {
-        let mut reason = String::from(match (self.findings.cured.is_empty(), self.findings.prices.is_empty()) {
-            (true, _) => "nothing gets worse",
-            (false, true) => "this change removes a weakness, and nothing gets worse",
-            (false, false) => "this change removes a weakness, at a price",
-        });
+        let mut reason = match (self.findings.cured.is_empty(), self.findings.prices.is_empty()) {
+            (true, _) => format!("{} gets worse", self.nothing()),
+            (false, true) => format!("this change removes a weakness, and {} gets worse", self.nothing()),
+            (false, false) => "this change removes a weakness, at a price".into(),
+        };
         if !self.weaknesses.is_empty() {
-            reason += &format!("; {}", counted_as(self.weaknesses.len(), "weakness remains", "weaknesses remain"));
+            // Runs may show further ones.
+            let bound = if self.new.rows.is_empty() { "at least " } else { "" };
+            reason +=
+                &format!("; {bound}{}", counted_as(self.weaknesses.len(), "weakness remains", "weaknesses remain"));
         }
         if !self.old_questions.is_empty() {
             let questions = counted_as(self.old_questions.len(), "question stays", "questions stay");
@@ -134,20 +169,26 @@ impl<'a> GateReport<'a> {
         }
         let unconfirmed = vec![self.table(&self.findings.unconfirmed, false)];
         let old_questions = self.old_questions.iter().map(|question| format!("{question}."));
-        let [changes, assumed, regressed] = static_sections(self.change, &self.verdict.weaknesses);
+        let has_same_runs = self.new.rows.is_empty() && !regressions::removes_cluster(self.old.plan, self.new.plan);
+        let inherited = new_topics::inherited(self.old.plan, self.new.plan);
+        let [changes, harmless, assumed, regressed] = static_sections(self.change, &self.change.static_regressions());
 
         vec![
             changes.printed(),
+            harmless.printed(),
             assumed.printed(),
             regressed.printed(),
+            Section::new("The runs", Vec::from_iter(has_same_runs.then(|| Block::Paragraph(SAME_RUNS.into())))),
             Section::new("The rehearsal", rehearsal),
             Section::new("What gets worse in the runs", vec![self.table(&self.findings.worse, true)]),
             Section::new("Why it gets worse", vec![Block::sentences(self.causes())]).folded(),
             sections::advice(results),
-            Section::new("Weaknesses that the change removes", vec![Block::sentences(self.findings.cured.clone())]),
+            Section::new("Weaknesses that the change removes", vec![Block::sentences(self.cured())]),
             Section::new("The price of that", prices),
+            Section::new("Weaknesses that new topics inherit", vec![sections::weakness_list(&inherited)]),
             Section::new("What you must judge yourself", vec![Block::sentences(self.cautions())]),
             sections::unfinished(self.all_rows().collect()),
+            Section::new("If you want this to get worse", vec![self.acceptances()]),
             sections::questions(&self.verdict),
             Section::new("Open questions that do not concern the change", vec![Block::sentences(old_questions)]),
             Section::new("Weaknesses after the change", vec![sections::weakness_list(&self.weaknesses)]).folded(),
@@ -160,15 +201,28 @@ impl<'a> GateReport<'a> {
         ]
     }
 
+    fn cured(&self) -> Vec<String> {
+        self.findings.cured.iter().map(|cure| cure.what.clone()).collect()
+    }
+
+    /// Lists what gets worse, each with the option that accepts it or with the user's reason.
+    fn acceptances(&self) -> Block {
+        let item = |(name, what): (&FindingName, &String)| {
+            let detail = match name.accepted_by(self.change.accepted) {
+                Some(waiver) => format!("Accepted: {}", waiver.reason),
+                None => format!("--accept {}={} REASON", name.id, name.value),
+            };
+            let first_sentence = what.split_inclusive(". ").next().unwrap_or(what);
+            AdviceItem { heading: first_sentence.trim_end().into(), details: vec![detail] }
+        };
+        Block::List(self.worse.iter().map(item).collect())
+    }
+
     fn cautions(&self) -> Vec<String> {
-        let mut cautions = Vec::from_iter(self.change.unseen.clone());
-        // A setting in the wrong place looks like a change, and is none.
-        let before = Vec::from_iter(self.old.plan.assumptions.iter().map(ToString::to_string));
-        let after = self.new.plan.assumptions.iter().map(ToString::to_string);
-        cautions.extend(after.filter(|sentence| sentence.starts_with(IGNORED_KEYS) && !before.contains(sentence)));
+        let mut cautions = Vec::new();
         // A rehearsal changes no setting, and has notes of its own.
         if !self.change.settings.is_empty() {
-            cautions.extend(regressions::cautions(self.old.plan, self.new.plan, &self.change.settings));
+            cautions.extend(regressions::cautions(self.old.plan, self.new.plan));
         }
         for OpenQuestion { cause, .. } in &self.removed_questions {
             cautions.push(format!("The runs cannot show what it does to remove this from the baseline: {cause}."));
@@ -226,11 +280,14 @@ impl<'a> GateReport<'a> {
             })
         };
         json!({
-            "changes": self.change.settings,
+            "changes": judged_settings(self.change),
+            "paths": self.change.paths,
+            "findings": Vec::from_iter(self.worse.keys()),
+            "inherited": new_topics::inherited(self.old.plan, self.new.plan),
             "cautions": self.cautions(),
             "rehearsal": self.change.rehearsal.notes,
             "worse": Vec::from_iter(self.findings.worse.iter().map(entry)),
-            "cured": self.findings.cured,
+            "cured": self.cured(),
             "prices": Vec::from_iter(self.findings.prices.iter().map(entry)),
             "unconfirmed": Vec::from_iter(self.findings.unconfirmed.iter().map(entry)),
             "old_questions": self.old_questions,
@@ -239,16 +296,50 @@ impl<'a> GateReport<'a> {
     }
 }
 
-/// Returns the sections that need no run: the settings that change, the topic that stands in, and what gets worse.
-pub(super) fn static_sections(change: &ProposedChange<'_>, regressed: &[Weakness]) -> [Section; 3] {
+/// Returns the questions about the paths that nothing judges, unless another of the `open` ones asks the same.
+fn unjudged_paths(change: &ProposedChange<'_>, open: &[OpenQuestion]) -> Vec<OpenQuestion> {
+    // A gap that the user has accepted is no longer open.
+    let gaps = hidden::changed_gaps(&change.old.layout.deployment, &change.new.layout.deployment);
+    let asked = Vec::from_iter(gaps.into_iter().map(Gap::question).chain(open.iter().cloned()));
+    let is_asked = |path: &ChangedPath| {
+        asked.iter().any(|question| path.is_subject_of(question))
+            || change.accepted.iter().any(|waiver| path.is_accepted_by(waiver))
+    };
+    paths::questions(&Vec::from_iter(change.paths.iter().filter(|path| !is_asked(path))))
+}
+
+/// Returns the settings that may be shown with their values. A key that gregor does not judge may hold anything.
+fn judged_settings<'a>(change: &'a ProposedChange<'_>) -> Vec<&'a SettingChange> {
+    let unjudged = change.paths.iter().filter(|path| path.treatment == Treatment::Unjudged);
+    let hidden = SortedSet::from_iter(unjudged.filter_map(ChangedPath::key));
+    change.settings.iter().filter(|setting| !hidden.contains(setting.key.as_str())).collect()
+}
+
+/// Names the harmless paths of each class.
+fn harmless_list(paths: &[ChangedPath]) -> Block {
+    let mut classes: SortedMap<&str, SortedSet<String>> = SortedMap::new();
+    for path in paths {
+        if let Treatment::Harmless(class) = path.treatment {
+            classes.entry(class).or_default().insert(path.subtree());
+        }
+    }
+    Block::sentences(
+        classes.into_iter().map(|(class, names)| format!("{class}: {}", shortened(&Vec::from_iter(names)))),
+    )
+}
+
+/// Returns the sections that need no run: the settings that change, the harmless changes, the topic that stands in, and
+/// what gets worse.
+pub(super) fn static_sections(change: &ProposedChange<'_>, regressed: &[Weakness]) -> [Section; 4] {
     [
-        Section::new("What changes", vec![settings_table(&change.settings)]),
+        Section::new("What changes", vec![settings_table(&judged_settings(change))]),
+        Section::new("Harmless changes", vec![harmless_list(&change.paths)]),
         Section::new("Assumed", vec![Block::Paragraph(change.new.layout.example_note().unwrap_or_default())]),
         Section::new("What gets worse without a run", vec![sections::weakness_list(regressed)]),
     ]
 }
 
-fn settings_table(changes: &[SettingChange]) -> Block {
+fn settings_table(changes: &[&SettingChange]) -> Block {
     let value = |value: &Option<String>| value.clone().map_or(Cell::Text("not set".into()), Cell::Code);
     let mut rows = Vec::new();
     for SettingChange { owners, key, before, after, origin } in changes {

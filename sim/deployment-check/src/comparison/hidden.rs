@@ -1,11 +1,12 @@
-//! Pure. What a change does to the parts of the input that gregor cannot read.
+//! Pure. The settings whose value no file shows: those behind a [`Gap`], and those of a profile or a library that may
+//! or may not apply.
 //!
-//! An edit of such a part must not pass, since no run shows what it does. Nor must a value fail that has only moved
-//! there, as into a variable.
+//! A change that leaves more to such a value must not pass, since no run has it. Nor must a value fail that has only
+//! moved there, as into a variable.
 
 use super::pairing::ClientPair;
 use crate::{
-    model::{Deployment, Gap, HiddenSetting, Settings, Topic},
+    model::{ClientRole, Deployment, Gap, HiddenSetting, Settings, Topic},
     plan::{Layout, may_use_librdkafka},
 };
 use scenario::open_question::{OpenQuestion, Waiver};
@@ -28,12 +29,28 @@ pub(super) fn edited_questions(old: &Layout, new: &Layout) -> Vec<OpenQuestion> 
     questions
 }
 
-/// Returns the gaps that are new, that have another text, or that hide more settings than in the baseline.
-fn changed_gaps<'a>(old: &Deployment, new: &'a Deployment) -> Vec<&'a Gap> {
+/// Returns a question for each profile with a group of its own that only one side has. No file says if it is active.
+pub(super) fn groups_of_lone_profiles(old: &Deployment, new: &Deployment) -> Vec<OpenQuestion> {
+    let mut questions = Vec::new();
+    for pair in ClientPair::between(old, new) {
+        let has_default = pair.old.name.profiles().is_empty() || pair.new.name.profiles().is_empty();
+        let Some((before, after)) = pair.old.group_id().zip(pair.new.group_id()) else { continue };
+        if pair.new.role == ClientRole::Consumer && !pair.has_same_profile() && has_default && before != after {
+            let name = pair.name();
+            let cause = format!("if {name} is running, its group {before} becomes {after}, which has no offsets");
+            let remedy = "copy the offsets first, or name the profiles that run with --active-profiles";
+            let question = OpenQuestion::new("profile-group", cause.as_str(), remedy);
+            questions.push(question.with_value(after).at(&pair.new.origin.file, pair.new.origin.line));
+        }
+    }
+    questions
+}
+
+/// Returns the gaps that are new, or that hide more settings than in the baseline.
+pub(super) fn changed_gaps<'a>(old: &Deployment, new: &'a Deployment) -> Vec<&'a Gap> {
     let is_unchanged = |gap: &Gap, earlier: &Gap| {
         earlier.id == gap.id
             && earlier.value == gap.value
-            && gap.unread.is_subset(&earlier.unread)
             // The settings themselves may differ, because a client is named after its file.
             && gap.hides.len() <= earlier.hides.len()
     };
@@ -128,12 +145,10 @@ mod tests {
         readers::{FileRole, InputFile, ReadOptions, read},
     };
 
-    /// Reads the named files, which may refer to the one with the path `beside`.
-    fn deployment(named: &[(&str, &str)], beside: &str) -> Deployment {
+    fn deployment(named: &[(&str, &str)]) -> Deployment {
         let file =
             |&(path, text): &(&str, &str)| InputFile { path: path.into(), text: text.into(), role: FileRole::Named };
-        let open = |path: &str| (path == "beside" || path == "beside.sh").then(|| beside.to_owned());
-        read(&Vec::from_iter(named.iter().map(file)), &ReadOptions::default(), &open).unwrap().deployment
+        read(&Vec::from_iter(named.iter().map(file)), &ReadOptions::default(), &|_| None).unwrap().deployment
     }
 
     fn edited(old: &Deployment, new: &Deployment) -> String {
@@ -142,37 +157,19 @@ mod tests {
     }
 
     #[test]
-    fn gap_of_spring_is_edited_only_with_its_own_keys() {
-        let old = "server.port=1\nspring.kafka.producer.acks=all\nspring.cloud.stream.kafka.binder.required-acks=all\n\
-                   a.kafka.acks=all\nb.kafka.acks=-1";
-        for (from, to, ids) in [
-            ("port=1", "port=2", ""),
-            ("producer.acks=all", "producer.acks=1", ""),
-            ("required-acks=all", "required-acks=1", "spring.cloud.stream"),
-            ("acks=-1", "acks=0", "a.kafka.acks"),
-        ] {
-            assert_eq!(edited(&deployment_in(old), &deployment_in(&old.replace(from, to))), ids, "{to}");
-        }
-    }
-
-    #[test]
-    fn gap_of_compose_is_edited_with_mounted_file() {
-        for (service, id) in [
-            ("volumes: ['./beside:/etc/kafka/docker/server.properties']", "mounted-file"),
-            ("volumes: ['./beside.sh:/set.sh'], command: '/set.sh; /etc/kafka/docker/run'", "command"),
-        ] {
-            let text = format!("services: {{ k: {{ image: apache/kafka, {service} }} }}");
-            let with = |beside: &str| deployment(&[("c.yaml", text.as_str())], beside);
-            let old = with("log.retention.hours=9");
-            assert_eq!(edited(&old, &old), "");
-            assert_eq!(edited(&old, &with("# Node 1\n\nlog.retention.hours=9")), "");
-            assert_eq!(edited(&old, &with("log.retention.hours=1")), id);
-        }
+    fn profile_that_comes_or_goes_with_its_own_group_is_open_question() {
+        let base = ("application.properties", "spring.kafka.consumer.group-id=a");
+        let with = |text: &'static str| deployment(&[base, ("application-prod.properties", text)]);
+        let count = |old: &Deployment, new: &Deployment| groups_of_lone_profiles(old, new).len();
+        let renaming = with("spring.kafka.consumer.group-id=b");
+        assert_eq!(count(&deployment(&[base]), &renaming), 1);
+        assert_eq!(count(&renaming, &deployment(&[base])), 1);
+        assert_eq!(count(&deployment(&[base]), &with("spring.kafka.bootstrap-servers=k:1")), 0);
     }
 
     #[test]
     fn variable_of_baseline_is_edited_when_it_decides_for_another_client() {
-        let with = |text: &str| deployment(&[("a", "retries=9\nacks=${ACKS}"), ("b", text)], "");
+        let with = |text: &str| deployment(&[("a", "retries=9\nacks=${ACKS}"), ("b", text)]);
         assert_eq!(edited(&with("acks=all"), &with("acks=all\nlinger.ms=9")), "");
         assert_eq!(edited(&with("acks=all"), &with("retries=9\nacks=${ACKS}")), "acks");
     }

@@ -66,9 +66,14 @@ fn most_alike(before: &[Vec<&Client>], after: &[Vec<&Client>]) -> Option<(usize,
 }
 
 fn likeness(old: &Client, new: &Client) -> (usize, bool) {
+    (common_ending(&old.origin.file, &new.origin.file), old.name == new.name)
+}
+
+/// Counts the names with which the paths of two files end alike.
+pub(super) fn common_ending(old: &str, new: &str) -> usize {
     // Git names a file of a revision `main:kafka.yaml`.
-    let parts = old.origin.file.rsplit(['/', ':']).zip(new.origin.file.rsplit(['/', ':']));
-    (parts.take_while(|(old, new)| old == new).count(), old.name == new.name)
+    let names = old.rsplit(['/', ':']).zip(new.rsplit(['/', ':']));
+    names.take_while(|(old, new)| old == new).count()
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! A producer with `acks=all` waits for an isolated leader, and one with `acks=1` does not. Every sound cluster has that
 //! cost. But the same change may also raise a timeout, and a cure must not excuse that. So a failure that gets worse runs
-//! once more, with the new replicas and acknowledgements and without the rest of the change. What that *control run*
+//! once more, with the new replicas and acknowledgements, and all else as in the baseline. What that *control run*
 //! costs too is the price. If the change has nothing else, it is the same run, and is not repeated.
 
 use super::differences::{self, CheckedSide, Difference};
@@ -20,24 +20,11 @@ const REPLICATION_KEYS: [&str; 4] = [
     broker_keys::UNCLEAN_LEADER_ELECTION_ENABLE.name(),
 ];
 
-/// What a control run has in place of the other settings that change.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Substitute {
-    /// Their defaults, with which an outage is that of the standard cluster.
-    Default,
-    /// Their values in the baseline. The defaults of some libraries duplicate records or give up sends.
-    Baseline,
-}
-
-impl Substitute {
-    /// Replaces those of the properties that differ from the `earlier` ones, unless the name `is_kept`.
-    fn apply(self, properties: &mut PropertyMap, earlier: &PropertyMap, is_kept: &dyn Fn(&str) -> bool) {
-        properties.retain(|name, value| is_kept(name) || earlier.get(name) == Some(&*value));
-        if self == Self::Baseline {
-            for (name, value) in earlier.iter().filter(|(name, _)| !is_kept(name)) {
-                properties.set(name, value);
-            }
-        }
+/// Gives the properties their `earlier` values, except those whose name `is_kept`.
+fn restore(properties: &mut PropertyMap, earlier: &PropertyMap, is_kept: &dyn Fn(&str) -> bool) {
+    properties.retain(|name, _| is_kept(name));
+    for (name, value) in earlier.iter().filter(|(name, _)| !is_kept(name)) {
+        properties.set(name, value);
     }
 }
 
@@ -53,23 +40,22 @@ pub(super) fn control(old: &CheckedSide<'_>, new: &CheckedSide<'_>, found: &Diff
 
     let failure = &new.rows[found.row].failure;
     let earlier = old.rows[found.old_row?].failure.scenario.as_ref().ok()?;
-    let substitute = if outcome.is_time() { Substitute::Default } else { Substitute::Baseline };
-    let scenario = with_only_replication(failure.scenario.as_ref().ok()?, earlier, substitute)?;
+    let scenario = with_only_replication(failure.scenario.as_ref().ok()?, earlier)?;
     Some(StandardFailure { scenario: Ok(scenario), ..failure.clone() })
 }
 
 /// Returns a scenario in which only the nodes, the replication and `acks` have their new values. There is none if a
 /// client has another library than before, or if the result is invalid.
-fn with_only_replication(new: &Scenario, old: &Scenario, substitute: Substitute) -> Option<Scenario> {
+fn with_only_replication(new: &Scenario, old: &Scenario) -> Option<Scenario> {
     let is_of_replication = |name: &str| name.ends_with(".replication.factor") || REPLICATION_KEYS.contains(&name);
     let mut scenario = new.clone();
-    substitute.apply(&mut scenario.cluster.properties, &old.cluster.properties, &is_of_replication);
+    restore(&mut scenario.cluster.properties, &old.cluster.properties, &is_of_replication);
     for (id, properties) in &mut scenario.cluster.node_properties {
         let earlier = old.cluster.node_properties.get(id).cloned().unwrap_or_default();
-        substitute.apply(properties, &earlier, &is_of_replication);
+        restore(properties, &earlier, &is_of_replication);
     }
     for (topic, earlier) in scenario.topics.iter_mut().zip(&old.topics) {
-        substitute.apply(&mut topic.properties, &earlier.properties, &is_of_replication);
+        restore(&mut topic.properties, &earlier.properties, &is_of_replication);
     }
 
     for (workload, earlier) in scenario.workloads.iter_mut().zip(&old.workloads) {
@@ -78,7 +64,7 @@ fn with_only_replication(new: &Scenario, old: &Scenario, substitute: Substitute)
             return None;
         }
         let is_acks = |name: &str| library.setting_of(name) == Some("acks");
-        substitute.apply(&mut workload.settings_mut()?.properties, &earlier.settings().properties, &is_acks);
+        restore(&mut workload.settings_mut()?.properties, &earlier.settings().properties, &is_acks);
     }
 
     scenario.remove_ignored_properties();

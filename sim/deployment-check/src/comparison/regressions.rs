@@ -5,7 +5,9 @@ mod clients;
 mod identity;
 
 pub(super) use cautions::cautions;
+pub(super) use identity::change_of_kind;
 
+use super::{cures::Cure, new_topics};
 use crate::{
     model::{Basis, Platform, Topic},
     plan::{CheckPlan, Layout, PlacedPartition, Weakness, some_names, weakness_id},
@@ -60,7 +62,11 @@ const DEFAULT_REPLICAS: &str = "default.replication.factor";
 
 /// Returns the static results that are worse than those of the baseline `old`.
 pub(crate) fn between(old: &CheckPlan, new: &CheckPlan) -> Vec<Weakness> {
-    let mut found: Vec<Weakness> = new.weaknesses.iter().filter_map(|weakness| if_new(weakness, old)).collect();
+    if removes_cluster(old, new) {
+        let what = "The input no longer has the cluster. If that deletes it, all its records are lost.";
+        return vec![Weakness::new("cluster-removed", what.into(), "", [])];
+    }
+    let mut found: Vec<Weakness> = new.weaknesses.iter().filter_map(|weakness| if_new(weakness, old, new)).collect();
     let reported: SortedSet<String> = found.iter().flat_map(|weakness| weakness.topics.clone()).collect();
     found.extend(of_nodes(&old.layout, &new.layout));
     found.extend(identity::regressions(&old.layout, &new.layout));
@@ -84,6 +90,12 @@ pub(crate) fn between(old: &CheckPlan, new: &CheckPlan) -> Vec<Weakness> {
     found
 }
 
+/// Returns whether the new plan has only assumed a cluster where the baseline states one. Nothing about it is known, so
+/// there is nothing to compare.
+pub(super) fn removes_cluster(old: &CheckPlan, new: &CheckPlan) -> bool {
+    new.layout.is_cluster_assumed && !old.layout.is_cluster_assumed
+}
+
 /// Returns the values that the brokers have for a key such as `topic.retention.ms`, where no topic overrides it.
 fn broker_values(plan: &CheckPlan, key: &str) -> SortedSet<String> {
     let mut values = SortedSet::new();
@@ -103,43 +115,52 @@ fn lowest(plan: &CheckPlan, key: &str) -> u64 {
 }
 
 /// Describes the static weaknesses of the baseline `old` that are gone, or that some of their topics no longer have.
-pub(super) fn cured(old: &CheckPlan, new: &CheckPlan) -> Vec<String> {
-    let mut sentences = Vec::new();
-    for weakness in &old.weaknesses {
+pub(super) fn cured(old: &CheckPlan, new: &CheckPlan) -> Vec<Cure> {
+    let mut cures = Vec::new();
+    for weakness in old.weaknesses.iter().filter(|_| !removes_cluster(old, new)) {
         let Some(mut topics) = topics_without(weakness, new) else { continue };
         // To delete a topic cures nothing.
         topics.retain(|name| new.layout.deployment.topics.iter().any(|topic| topic.name == *name));
         if topics == weakness.topics {
-            sentences.push(weakness.what.clone());
+            cures.push(Cure { what: weakness.what.clone(), topics });
         } else if !topics.is_empty() {
-            sentences.push(format!("{} This is cured for {}.", weakness.what, some_names(&topics)));
+            cures.push(Cure { what: format!("{} This is cured for {}.", weakness.what, some_names(&topics)), topics });
         }
     }
-    sentences
+    cures
 }
 
-/// Returns a weakness with those of its topics that had neither it nor a graver one, unless there are none.
-fn if_new(weakness: &Weakness, old: &CheckPlan) -> Option<Weakness> {
-    let mut new = Weakness { topics: topics_without(weakness, old)?, ..weakness.clone() };
-    if new.topics != weakness.topics {
-        new.what += &format!(" This is new for {}.", some_names(&new.topics));
+/// Returns a weakness with those of its topics that had neither it nor a graver one, and that are to blame for it,
+/// unless there are none.
+fn if_new(weakness: &Weakness, old: &CheckPlan, new: &CheckPlan) -> Option<Weakness> {
+    let mut topics = topics_without(weakness, old)?;
+    let excused = new_topics::excused(weakness, old, new);
+    topics.retain(|topic| !excused.contains(topic));
+    if topics.is_empty() && !excused.is_empty() {
+        return None;
     }
-    Some(new)
+
+    let mut found = Weakness { topics, ..weakness.clone() };
+    if found.topics != weakness.topics {
+        found.what += &format!(" This is new for {}.", some_names(&found.topics));
+    }
+    Some(found)
+}
+
+/// Returns whether a topic with the `known` weakness is at least as weak as with another.
+pub(super) fn includes(known: &Weakness, other: &Weakness) -> bool {
+    let gravity = |id: &str| BY_GRAVITY.iter().position(|listed| *listed == id);
+    if let Some((of_known, of_other)) = gravity(known.id).zip(gravity(other.id)) {
+        return of_known <= of_other;
+    }
+    let has_one_replica = matches!(known.id, weakness_id::ONE_REPLICA | weakness_id::TOO_FEW_BROKERS);
+    known.id == other.id || (has_one_replica && WITHIN_ONE_REPLICA.contains(&other.id))
 }
 
 /// Returns the topics of a weakness that have neither it nor a graver one in another plan, or `None` if that plan has
 /// all of the weakness. One of the quorum has no topics.
 fn topics_without(weakness: &Weakness, other: &CheckPlan) -> Option<SortedSet<String>> {
-    let gravity = |id: &str| BY_GRAVITY.iter().position(|listed| *listed == id);
-    let includes_it = |known: &&Weakness| match (gravity(known.id), gravity(weakness.id)) {
-        (Some(of_known), Some(own)) => of_known <= own,
-        _ => {
-            known.id == weakness.id
-                || (matches!(known.id, weakness_id::ONE_REPLICA | weakness_id::TOO_FEW_BROKERS)
-                    && WITHIN_ONE_REPLICA.contains(&weakness.id))
-        }
-    };
-    let known: Vec<&Weakness> = other.weaknesses.iter().filter(includes_it).collect();
+    let known: Vec<&Weakness> = other.weaknesses.iter().filter(|known| includes(known, weakness)).collect();
 
     let mut topics = weakness.topics.clone();
     topics.retain(|topic| known.iter().all(|known| !known.topics.contains(topic)));
@@ -416,6 +437,7 @@ mod tests {
             ("offsets.topic.replication.factor=1", "one-replica"),
             ("replica.lag.time.max.ms=600000", LAG_TIME),
             ("broker.rack=", "no-zones"),
+            ("log.cleaner.enable=false", "no-log-cleaner"),
         ] {
             assert_eq!(ids(&sound, &sound_deployment(line, &[])), [id]);
             assert_eq!(regressions(&sound_deployment(line, &[]), &sound), []);
@@ -458,7 +480,7 @@ mod tests {
 
         let [old, new] = [3, 6].map(|count| CheckPlan::new(&topic(count, ""), &CheckOptions::default()).unwrap());
         assert_eq!(between(&old, &new), []);
-        assert!(cautions(&old, &new, &[])[0].contains("keys move"));
+        assert!(cautions(&old, &new)[0].contains("keys move"));
     }
 
     #[test]
@@ -475,6 +497,37 @@ mod tests {
 
         let found = regressions(&old, &sound_deployment("", &[("logs", "replicas: 1"), ("payments", "replicas: 1")]));
         assert_eq!(Vec::from_iter(&found[0].topics), ["payments"]);
+    }
+
+    #[test]
+    fn new_topic_is_blamed_only_for_its_own_settings_or_a_default_that_the_others_avoid() {
+        let ids = |default: &str, known: &str, added: &str| {
+            let old = sound_deployment(default, &[("orders", known)]);
+            ids(&old, &sound_deployment(default, &[("orders", known), ("invoices", added)])).join(" ")
+        };
+        let weak = "min.insync.replicas=1";
+        assert_eq!(ids(weak, "", ""), "");
+        assert_eq!(ids(weak, "replicas: 1", "replicas: 3"), "");
+        assert_eq!(ids(weak, "config: { min.insync.replicas: 2 }", ""), "one-copy");
+        assert_eq!(ids(weak, "", "config: { min.insync.replicas: 1 }"), "one-copy");
+        assert_eq!(ids(weak, "replicas: 1", "replicas: 1"), "one-replica");
+        assert_eq!(ids("default.replication.factor=1", "", ""), "");
+        assert_eq!(ids("default.replication.factor=1", "replicas: 3", ""), "one-replica");
+    }
+
+    #[test]
+    fn new_topic_is_blamed_for_a_default_that_comes_with_it() {
+        let old = sound_deployment("", &[("logs", "replicas: 1")]);
+        let new = sound_deployment("unclean.leader.election.enable=true", &[("logs", "replicas: 1"), ("invoices", "")]);
+        assert_eq!(ids(&old, &new), ["unclean-election"]);
+    }
+
+    #[test]
+    fn removed_cluster_is_not_replaced_by_a_sound_one() {
+        let old = sound_deployment("min.insync.replicas=1", &[("orders", "")]);
+        let new = Deployment { topics: old.topics.clone(), ..Deployment::default() };
+        assert_eq!(ids(&old, &new), ["cluster-removed"]);
+        assert_eq!(cured(&plan(&old), &plan(&new)), []);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    plan::tests::plan,
+    plan::tests::{plan, sound_deployment},
     readers::{FileRole, InputFile, ReadOptions, read},
     standard::FaultLengths,
     verdict::CheckStatus::{self, Fail, Inconclusive},
@@ -59,7 +59,7 @@ fn judge(library: Option<&str>, old: &[&str], new: &[&str]) -> (CheckStatus, usi
     let old = checked(&old_plan);
     let new = checked(&new_plan);
 
-    let change = ProposedChange::of_operation(&old_plan, &new_plan, Rehearsal::default());
+    let change = ProposedChange::of_operation(&old_plan, &new_plan, Rehearsal::default(), &[]);
     let findings = RunFindings::between(&old, &new, |controls| Ok(controls.into_iter().map(simulate).collect()));
     let findings = findings.unwrap();
     let gate = GateReport::new(&change, &old, &new, &findings);
@@ -72,7 +72,6 @@ const JAVA: Option<&str> = Some("java");
 fn cure_passes_with_cost_of_standard_cluster_as_its_price() {
     assert_eq!(judge(JAVA, &["", "acks=1"], &["", "acks=all"]), (CheckStatus::Ok, 1));
     assert_eq!(judge(JAVA, &["default.replication.factor=1"], &[""]), (CheckStatus::Ok, 1));
-    assert_eq!(judge(JAVA, &["", "acks=1\nrequest.timeout.ms=5000"], &["", "acks=all"]), (CheckStatus::Ok, 1));
 }
 
 #[test]
@@ -90,6 +89,7 @@ fn cure_excuses_no_other_part_of_its_change() {
     ] {
         assert_eq!(judge(JAVA, &["", "acks=1"], &[server, producer]).0, Fail, "{server} {producer}");
     }
+    assert_eq!(judge(JAVA, &["", "acks=1\nrequest.timeout.ms=5000"], &["", "acks=all"]).0, Fail);
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn old_question_blocks_if_it_covers_outcome_that_looks_worse() {
     }
     new.rows[0].runs[0].1.outcomes.write_outage_ms = Some(20_000);
 
-    let change = ProposedChange::of_operation(&old_plan, &new_plan, Rehearsal::default());
+    let change = ProposedChange::of_operation(&old_plan, &new_plan, Rehearsal::default(), &[]);
     let findings = RunFindings::between(&old, &new, |_| Ok(Vec::new())).unwrap();
     assert_eq!(findings.unconfirmed.len(), 1);
     assert_eq!(GateReport::new(&change, &old, &new, &findings).verdict.status, Inconclusive);
@@ -149,14 +149,14 @@ fn loss_that_chance_spares_is_no_cure() {
     let plan = plan_of(JAVA, &["", "acks=1"]);
     let mut old = checked(&plan);
     old.rows[0].runs[0].1.outcomes.lost = Some(1);
-    assert_eq!(cures::between(&old, &checked(&plan)), [""; 0]);
+    assert_eq!(cures::between(&old, &checked(&plan)), []);
 }
 
 #[test]
 fn old_question_blocks_if_change_edits_its_input() {
     let plan = plan_of(None, &["", "acks=all"]);
     let side = checked(&plan);
-    let unedited = ProposedChange::of_operation(&plan, &plan, Rehearsal::default());
+    let unedited = ProposedChange::of_operation(&plan, &plan, Rehearsal::default(), &[]);
     let change = ProposedChange { edited: vec![OpenQuestion::unnamed_library("")], ..unedited };
     let verdict = GateReport::new(&change, &side, &side, &RunFindings::default()).verdict;
     assert_eq!(verdict.status, Inconclusive);
@@ -166,7 +166,7 @@ fn old_question_blocks_if_change_edits_its_input() {
 #[test]
 fn comparison_explains_example_topic() {
     let plan = plan_of(JAVA, &[""]);
-    let change = ProposedChange::of_operation(&plan, &plan, Rehearsal::default());
+    let change = ProposedChange::of_operation(&plan, &plan, Rehearsal::default(), &[]);
     let text = String::from_iter(gate_report::static_sections(&change, &[]).iter().map(|section| section.text()));
     assert!(text.contains("orders stands for a topic with the cluster's defaults."), "{text}");
 }
@@ -183,7 +183,8 @@ fn failure_that_runs_twice_for_same_topic_is_named_once() {
         side.rows.push(twin);
         side
     });
-    assert_eq!(cures::between(&old, &new), ["Acknowledged records are lost: 600 in isolated-leader."]);
+    let cured = Vec::from_iter(cures::between(&old, &new).into_iter().map(|cure| cure.what));
+    assert_eq!(cured, ["Acknowledged records are lost: 600 in isolated-leader."]);
 
     let costs = report::table::cost_table(&old_plan, old.rows.iter().collect());
     assert!(matches!(costs, report::page::Block::Table { rows, .. } if rows.len() == 2));
@@ -193,7 +194,7 @@ fn failure_that_runs_twice_for_same_topic_is_named_once() {
 fn passing_change_says_what_it_does_not_promise() {
     let plan = plan_of(JAVA, &["zookeeper.connect=a:2181,b:2181,c:2181"]);
     let side = checked(&plan);
-    let change = ProposedChange::of_operation(&plan, &plan, Rehearsal::default());
+    let change = ProposedChange::of_operation(&plan, &plan, Rehearsal::default(), &[]);
     let verdict = GateReport::new(&change, &side, &side, &RunFindings::default()).verdict;
 
     let page = sections::page("shop".into(), &verdict, Vec::new());
@@ -208,7 +209,49 @@ fn passing_change_says_what_it_does_not_promise() {
 fn question_that_only_change_raises_blocks_it() {
     let plan = plan_of(JAVA, &[""]);
     let side = checked(&plan);
-    let unedited = ProposedChange::of_operation(&plan, &plan, Rehearsal::default());
+    let unedited = ProposedChange::of_operation(&plan, &plan, Rehearsal::default(), &[]);
     let change = ProposedChange { raised: vec![OpenQuestion::unnamed_library("")], ..unedited };
     assert_eq!(GateReport::new(&change, &side, &side, &RunFindings::default()).verdict.status, Inconclusive);
+}
+
+#[test]
+fn runs_are_the_same_unless_a_scenario_differs_or_a_known_topic_joins_another_one() {
+    let are_same = |old: &[(&str, &str)], server: &str, new: &[(&str, &str)]| {
+        let failures = |server, topics| plan(&sound_deployment(server, topics)).failures(FaultLengths::default());
+        are_same_runs(&failures("", old), &failures(server, new))
+    };
+    let flushed = "config: { flush.messages: 1 }";
+    assert!(are_same(&[("a", "")], "num.io.threads=16", &[("a", "")]));
+    assert!(are_same(&[("a", "")], "", &[("a", ""), ("b", "")]));
+    assert!(!are_same(&[("a", "")], "broker.session.timeout.ms=20000", &[("a", "")]));
+    let others = [("a", ""), ("b", ""), ("c", ""), ("d", flushed)];
+    assert!(!are_same(&[&others[..], &[("e", flushed)]].concat(), "", &[&others[..], &[("e", "")]].concat()));
+}
+
+#[test]
+fn accepted_finding_passes_until_a_value_changes() {
+    let gate = |hours: &str, timeout: &str, accepted: &[Waiver]| {
+        let old = plan_of(JAVA, &["", "request.timeout.ms=5000"]);
+        let new = plan_of(JAVA, &[&format!("log.retention.hours={hours}"), &format!("request.timeout.ms={timeout}")]);
+        let baseline = Baseline { deployment: old.layout.deployment.clone(), plan: old };
+        let change = ProposedChange::of_settings(&baseline, &new.layout.deployment, &new, accepted);
+        let [old, new] = [&baseline.plan, &new].map(checked);
+        let findings = RunFindings::between(&old, &new, |_| Ok(Vec::new())).unwrap();
+        let report = GateReport::new(&change, &old, &new, &findings);
+
+        let waiver = |name: &serde_json::Value| {
+            let [id, value] = ["id", "value"].map(|key| name[key].as_str().unwrap().to_owned());
+            Waiver { id, value, reason: "wanted".into() }
+        };
+        let waivers = Vec::from_iter(report.document()["findings"].as_array().unwrap().iter().map(waiver));
+        (report.verdict.headline.label.clone(), waivers)
+    };
+
+    let (label, waivers) = gate("24", "20000", &[]);
+    assert_eq!(label, "FAIL");
+    assert_eq!(Vec::from_iter(waivers.iter().map(|waiver| waiver.id.as_str())), ["retention.ms", "write_outage"]);
+    assert_eq!(gate("24", "20000", &waivers).0, "ok, with 2 accepted findings");
+    assert_eq!(gate("24", "20000", &waivers[..1]).0, "FAIL");
+    assert_eq!(gate("1", "20000", &waivers).0, "FAIL");
+    assert_eq!(gate("24", "30000", &waivers).0, "FAIL");
 }

@@ -39,14 +39,9 @@ jobs:
           path: .gregor
       # The first run builds gregor, in up to a quarter of an hour. Later runs take it from the cache.
       - name: Install gregor
-        if: github.event_name == 'push'
+        id: install
         uses: ./.gregor
-      - name: Install gregor, and check the deployment
-        if: github.event_name != 'push'
-        uses: ./.gregor
-        with:
-          # The files and directories of the deployment, and any options of `gregor sim check`. If empty, none is checked.
-          check: "{check}"
+      # {checks}
       # Also after a failed check, so that a pull request shows both results.
       - name: Run the scenarios
         if: ${{ !cancelled() }}

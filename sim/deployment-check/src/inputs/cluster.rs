@@ -107,7 +107,6 @@ impl RunningCluster {
         cluster.clients = files.clients;
         cluster.assumptions.extend(files.assumptions);
         cluster.gaps.extend(files.gaps);
-        cluster.unchecked = files.unchecked;
         cluster
     }
 }
@@ -134,7 +133,6 @@ impl ClusterReader<'_> {
                 cause,
                 remedy,
                 hides,
-                unread: SortedSet::new(),
             });
         }
     }

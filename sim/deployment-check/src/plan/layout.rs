@@ -113,6 +113,7 @@ impl Layout {
         if is_cluster_assumed {
             assume_sound_cluster(&mut deployment, options.shape, &mut assumptions);
         }
+        imply_tiered_storage(&mut deployment);
         shape::complete(&mut deployment, options, &mut assumptions)?;
         inherit_topic_defaults(&mut deployment, &product);
 
@@ -237,7 +238,7 @@ impl Layout {
     }
 
     /// Returns the setting that permits unclean elections in a topic. Any controller can become the active one.
-    pub(super) fn unclean_setting<'a>(&'a self, topic: &'a Topic) -> Option<&'a Setting> {
+    pub fn unclean_setting<'a>(&'a self, topic: &'a Topic) -> Option<&'a Setting> {
         let has_zookeeper = self.product.has_zookeeper();
         // KAFKA-12670.
         if !has_zookeeper && self.product.kafka_version() < KafkaVersion::new(3, 9) {
@@ -458,6 +459,14 @@ fn mention_temporary_directory(deployment: &Deployment, assumptions: &mut Vec<As
     }
     if let Some(place) = places.iter().find(|place| place.starts_with("/tmp/") || *place == "/tmp") {
         assumptions.push(Assumption::new(format!("The data in {place} survives, although /tmp is often emptied.")));
+    }
+}
+
+/// A tiered topic shows that its cluster has tiered storage, although the files of a managed one do not say so.
+fn imply_tiered_storage(deployment: &mut Deployment) {
+    let mut stated = deployment.topics.iter().filter_map(|topic| topic.config.get("remote.storage.enable"));
+    if let Some(enabled) = stated.find(|setting| setting.value.eq_ignore_ascii_case("true")) {
+        deployment.config.entry("remote.log.storage.system.enable".into()).or_insert_with(|| enabled.clone());
     }
 }
 

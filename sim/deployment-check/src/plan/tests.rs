@@ -10,10 +10,10 @@ use scenario::impact::PartitionEffect;
 
 pub(crate) const COMPOSE: &str = include_str!("../readers/tests/compose-offsets-on-one-broker.yaml");
 const LIBRDKAFKA: &str = include_str!("../readers/tests/librdkafka-wrong-timeout.properties");
-const SPRING: &str = include_str!("../readers/tests/spring-profile-lowers-acks.yml");
+pub(crate) const SPRING: &str = include_str!("../readers/tests/spring-profile-lowers-acks.yml");
 pub(crate) const STRIMZI: &str = include_str!("../readers/tests/strimzi-controllers-in-one-zone.yaml");
-const TERRAFORM: &str = include_str!("../readers/tests/terraform-msk-default-unclean.json");
-const ZOOKEEPER: &str = include_str!("../readers/tests/zookeeper-long-session.properties");
+pub(crate) const TERRAFORM: &str = include_str!("../readers/tests/terraform-msk-default-unclean.json");
+pub(crate) const ZOOKEEPER: &str = include_str!("../readers/tests/zookeeper-long-session.properties");
 const SINGLE_NODE: &str = "process.roles=broker,controller\ncontroller.quorum.bootstrap.servers=localhost:9093";
 const BROKER: &str = "process.roles=broker\nbroker.rack=east\ndefault.replication.factor=3\nmin.insync.replicas=2";
 pub(crate) const THREE_REPLICAS: &str = "default.replication.factor=3";
@@ -425,4 +425,25 @@ fn summary_mentions_temporary_directory_and_capped_minimum() {
     for part in ["/tmp/k", "capped"] {
         assert!(summary.iter().any(|(_, line)| line.contains(part)), "{summary:?}");
     }
+}
+
+#[test]
+fn tiered_topic_keeps_the_assumed_cluster_sound() {
+    let topic = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaTopic\nmetadata: { name: a }\n\
+                 spec: { config: { remote.storage.enable: true } }";
+    assert_eq!(weakness_ids(&deployment_in(topic)), [""; 0]);
+}
+
+#[test]
+fn zookeeper_needs_a_volume_if_a_broker_has_one() {
+    let is_weak = |of_broker: &str, of_zookeeper: &str| {
+        let text = format!(
+            "services:\n  z: {{ image: cp-zookeeper, volumes: [{of_zookeeper}] }}\n  \
+             k: {{ image: cp-kafka, volumes: [{of_broker}], environment: {{ KAFKA_ZOOKEEPER_CONNECT: 'z:2181' }} }}"
+        );
+        weakness_ids(&deployment_in(&text)).contains(&"ephemeral-metadata")
+    };
+    let data = "'k:/var/lib/kafka/data'";
+    assert!(is_weak(data, "") && is_weak(data, "'./jaas.conf:/etc/jaas.conf'"));
+    assert!(!is_weak(data, "'z:/var/lib/zookeeper/data'") && !is_weak("", ""));
 }

@@ -20,3 +20,5 @@ pub(crate) const OUT_OF_SYNC: &str = "out-of-sync";
 pub(crate) const UNCLEAN_ELECTION: &str = "unclean-election";
 /// A leader acknowledges records that no follower has.
 pub(crate) const ONE_COPY: &str = "one-copy";
+/// Every replica of a partition is erased when its broker restarts.
+pub(crate) const EPHEMERAL_STORAGE: &str = "ephemeral-storage";

@@ -18,6 +18,8 @@ use protocol::{
 use scenario::impact::PartitionEffect;
 use serde::Serialize;
 
+const EPHEMERAL_METADATA: &str = "ephemeral-metadata";
+
 /// A way in which a deployment does worse than Kafka can.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Weakness {
@@ -65,6 +67,7 @@ pub(super) fn of(layout: &Layout, survey: &Survey) -> Vec<Weakness> {
 
     let mut weaknesses = layout.unusable.clone();
     weaknesses.extend(of_quorum(layout, survey));
+    weaknesses.extend(without_cleaner(layout));
     for ((flaw, _), partitions) in flawed {
         weaknesses.push(describe(layout, &zones, flaw, &partitions));
     }
@@ -116,12 +119,35 @@ fn of_quorum(layout: &Layout, survey: &Survey) -> Vec<Weakness> {
         weaknesses.push(Weakness::new("zookeeper-servers", what, "Run three ZooKeeper servers.", []));
     }
 
+    if let Some(origin) = &layout.deployment.zookeeper_ephemeral {
+        let what = format!(
+            "All topics are gone after `docker compose down` and `up`: the brokers have volumes, but ZooKeeper at \
+             {origin} has none. The brokers then reject their own data."
+        );
+        let cure = "Give ZooKeeper volumes for its data and its transaction log.";
+        weaknesses.push(Weakness::new(EPHEMERAL_METADATA, what, cure, []));
+    }
+
     let ephemeral: Vec<_> = controllers.iter().filter_map(|node| node.ephemeral.as_ref()).collect();
     if 2 * ephemeral.len() >= controllers.len() {
         let what = format!("The metadata can be lost when controllers restart: ephemeral storage at {}.", ephemeral[0]);
-        weaknesses.push(Weakness::new("ephemeral-metadata", what, "Give the controllers persistent volumes.", []));
+        weaknesses.push(Weakness::new(EPHEMERAL_METADATA, what, "Give the controllers persistent volumes.", []));
     }
     weaknesses
+}
+
+/// No run is long enough to fill a disk with commits.
+fn without_cleaner(layout: &Layout) -> Option<Weakness> {
+    let key = broker_keys::LOG_CLEANER_ENABLE.name();
+    let deployment = &layout.deployment;
+    let mut settings = deployment.brokers().filter_map(|node| deployment.node_setting(node, key));
+    let disabled = settings.find(|setting| setting.value.trim().eq_ignore_ascii_case("false"))?;
+    let what = format!(
+        "{OFFSETS_TOPIC} is never compacted, and grows until the disk is full: {}. Its groups also take ever longer to \
+         get a new coordinator.",
+        source(key, Some(disabled), true)
+    );
+    Some(Weakness::new("no-log-cleaner", what, &format!("Set {key}=true."), []))
 }
 
 /// Returns a zone without which a partition takes no writes, even if all its replicas are in sync.
@@ -233,7 +259,7 @@ fn describe(layout: &Layout, zones: &Zones<'_>, flaw: Flaw, partitions: &[&Place
             let origin = layout.node(example.leader()).ephemeral.clone().unwrap_or_default();
             let when = if replicas == 1 { "any rolling restart" } else { "the brokers restart together" };
             let what = format!("{subject} would be empty after {when}: ephemeral storage at {origin}");
-            ("ephemeral-storage", what, "Give the brokers persistent volumes.")
+            (weakness_id::EPHEMERAL_STORAGE, what, "Give the brokers persistent volumes.")
         }
     };
     let consequence = match example.topic.as_str() {

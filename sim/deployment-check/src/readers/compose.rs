@@ -5,6 +5,7 @@
 //! cluster whose address it has.
 
 mod broker;
+mod declarations;
 mod image;
 mod project;
 mod topics;
@@ -19,7 +20,7 @@ use super::{
     tree::Tree,
     variables,
 };
-use crate::model::{Deployment, Platform, Setting};
+use crate::model::{Declaration, Deployment, Origin, Platform, Setting, kind};
 use broker::KafkaService;
 use collections::SortedMap;
 use project::{Project, words};
@@ -57,8 +58,9 @@ pub(super) fn read(
         for cluster in clusters {
             findings.clusters.retain(|other| !is_mounted_in(other, &cluster));
             // A directory has both an included file and the file that includes it.
-            if !findings.clusters.iter().any(|other| other.deployment == cluster.deployment) {
-                findings.clusters.push(cluster);
+            match findings.clusters.iter_mut().find(|other| is_same_cluster(other, &cluster)) {
+                Some(same) => add_declarations(same, cluster),
+                None => findings.clusters.push(cluster),
             }
         }
     }
@@ -67,6 +69,23 @@ pub(super) fn read(
         add_project_without_brokers(file, &project, context, findings)?;
     }
     Ok(())
+}
+
+fn is_same_cluster(one: &FoundCluster, other: &FoundCluster) -> bool {
+    let as_read = |cluster: &FoundCluster| {
+        cluster.deployment.clone().map(|deployment| Deployment { declarations: Vec::new(), ..deployment })
+    };
+    as_read(one) == as_read(other)
+}
+
+/// Adds what another project declares about the same cluster, such as further applications.
+fn add_declarations(cluster: &mut FoundCluster, other: FoundCluster) {
+    let (Ok(deployment), Ok(other)) = (&mut cluster.deployment, other.deployment) else { return };
+    for declaration in other.declarations {
+        if !deployment.declarations.contains(&declaration) {
+            deployment.declarations.push(declaration);
+        }
+    }
 }
 
 /// Gives the topics of a project to the clusters that it connects to. Otherwise, its file is not read.
@@ -78,7 +97,9 @@ fn add_project_without_brokers(
 ) -> Result<(), ScenarioError> {
     let mut alone = Deployment::default();
     add_topics(project, context, &mut alone);
+    findings.declarations.extend(declarations::others(project, &[], context));
     if file.role != FileRole::Found || (alone.topics.is_empty() && alone.gaps.is_empty()) {
+        findings.declarations.extend(alone.declarations);
         return findings.refuse(file, without_brokers(file, project));
     }
 
@@ -101,6 +122,9 @@ fn add_project_without_brokers(
         let mut refusal = Refusal::new(file, reason, "name it after the Compose file of its brokers");
         refusal.matters |= alone.topics.iter().any(|topic| !topic.is_of_connect);
         refusal.has_topics = true;
+        // No rule judges these topics, so they must not pass for new ones.
+        let unjudged = |declaration| Declaration { kind: kind::FILE.into(), ..declaration };
+        findings.declarations.extend(alone.declarations.into_iter().map(unjudged));
         return findings.refuse(file, refusal);
     }
 
@@ -194,6 +218,8 @@ fn clusters(project: &Project<'_>, context: &Context<'_>) -> Result<Vec<FoundClu
         own.retain(|kafka| members.iter().any(|member| member.name == kafka.node.name));
         let mut deployment = cluster(&members, &own, project);
         if let Ok(deployment) = &mut deployment {
+            deployment.declarations.extend(own.iter().map(|kafka| declarations::node(kafka, context)));
+            deployment.declarations.extend(declarations::others(project, &kafka_services, context));
             add_topics(project, context, deployment);
             for KafkaService { service, .. } in &inactive {
                 let profile = &service.profiles[0];
@@ -228,6 +254,7 @@ fn cluster(
     deployment.version = versions.min_by_key(|version| nodes::version_numbers(&version.value));
     deployment.gaps.extend(project.gaps.clone());
     deployment.zookeeper_servers = zookeeper_servers(&members[0], project);
+    deployment.zookeeper_ephemeral = ephemeral_zookeeper(services, project);
     for kafka in services {
         deployment.gaps.extend(kafka.gaps.clone());
         deployment.assumptions.extend(kafka.assumptions.clone());
@@ -244,6 +271,25 @@ fn zookeeper_servers(broker: &NodeSource, project: &Project<'_>) -> Option<Setti
         servers += project.services.get(host)?.replicas.unwrap_or(1);
     }
     Some(Setting::stated(servers as i32, connect.origin.clone()))
+}
+
+/// Returns the place of a ZooKeeper server, if a broker has a volume for its data and none of its servers has one.
+/// `docker compose down` then discards the topics, and the brokers find their logs marked with another cluster's id.
+fn ephemeral_zookeeper(brokers: &[&KafkaService<'_>], project: &Project<'_>) -> Option<Origin> {
+    let has_volume =
+        |kafka: &&&KafkaService<'_>| kafka.service.volumes.values().any(|source| kafka.keeps_data_in(&source.value));
+    let broker = brokers.iter().find(has_volume)?;
+    broker.node.zookeeper()?;
+
+    let mut servers = Vec::new();
+    for address in broker.node.quorum() {
+        servers.push(project.services.get(address.split([':', '/']).next()?)?);
+    }
+    // The images keep their data in /data, /var/lib/zookeeper/data, /bitnami/zookeeper and /opt/zookeeper-*/data.
+    let may_hold_data =
+        |target: &String| target.contains("data") || target.ends_with("zookeeper") || target == "/bitnami";
+    let is_persistent = servers.iter().any(|server| server.volumes.keys().any(may_hold_data));
+    servers.first().filter(|_| !is_persistent).map(|server| server.origin.clone())
 }
 
 /// Recognizes the file of one host in a cluster of several.

@@ -20,6 +20,10 @@ pub(super) fn extension(path: &str) -> &str {
     file_name(path).rsplit_once('.').map_or("", |(_, extension)| extension)
 }
 
+pub(super) fn has_tree_extension(path: &str) -> bool {
+    TREE_EXTENSIONS.contains(&extension(path))
+}
+
 pub(super) fn mentions_kafka(file: &InputFile) -> bool {
     ["kafka", "Kafka", "KAFKA"].iter().any(|word| file.text.contains(word))
 }
@@ -34,9 +38,10 @@ pub(super) struct Sources<'a> {
     pub terraform: Vec<(&'a InputFile, Tree)>,
     /// The resources of all files.
     pub strimzi: Vec<Tree>,
-    /// The other resources of those files that are Kafka's, such as a `KafkaUser`, that create topics, or that
-    /// configure clients.
-    pub beside_strimzi: Vec<Refusal>,
+    /// The other resources of those files.
+    pub beside_strimzi: Vec<(&'a InputFile, Tree)>,
+    /// The YAML and JSON that is too unlikely to be a part of the deployment to parse it.
+    pub skipped: Vec<&'a InputFile>,
 }
 
 impl<'a> Sources<'a> {
@@ -58,9 +63,10 @@ impl<'a> Sources<'a> {
         }
 
         // Most YAML and JSON in a repository is about something else, and some of it is large.
-        let is_tree = TREE_EXTENSIONS.contains(&extension(path));
+        let is_tree = has_tree_extension(path);
         let may_contribute = mentions_kafka(file) || spring::has_standard_name(path) || path.contains("compose");
         if is_tree && *role == FileRole::Found && !may_contribute && !refusal::declares_topics(file) {
+            self.skipped.push(file);
             return Ok(());
         }
 
@@ -98,16 +104,12 @@ impl<'a> Sources<'a> {
     }
 
     /// Adds a resource of a file that has some of Strimzi's.
-    fn add_resource(&mut self, file: &InputFile, resource: &Tree) {
+    fn add_resource(&mut self, file: &'a InputFile, resource: &Tree) {
         let is_list = resource.get("items").or(resource.get("objects")).is_some();
         if strimzi::is_resource(resource) {
             self.strimzi.push(resource.clone());
         } else if !is_list {
-            let refusal = refusal::of_resource(file, resource);
-            let is_of_kafka = resource.text_at("kind").is_some_and(|kind| kind.starts_with("Kafka"));
-            if refusal.matters || is_of_kafka || !refusal.unchecked.client_variables().is_empty() {
-                self.beside_strimzi.push(refusal);
-            }
+            self.beside_strimzi.push((file, resource.clone()));
         }
     }
 }
@@ -121,7 +123,7 @@ fn has_tree_syntax(file: &InputFile) -> bool {
 }
 
 /// Returns the resources, also those in the `List` that `kubectl get` prints, and in a template of OpenShift.
-fn kubernetes_resources(documents: &[Tree]) -> Vec<&Tree> {
+pub(super) fn kubernetes_resources(documents: &[Tree]) -> Vec<&Tree> {
     let mut resources = Vec::new();
     for document in documents {
         if document.get("apiVersion").is_some() && document.get("kind").is_some() {

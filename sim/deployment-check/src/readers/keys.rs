@@ -31,6 +31,8 @@ const SECRET_WORDS: [&str; 19] = [
     "user.info",
     "user_",
 ];
+/// A command or a line with one of these words may have a credential in it.
+const CREDENTIAL_WORDS: [&str; 7] = ["credential", "key", "login", "pass", "pwd", "secret", "token"];
 /// A key with one of these words holds an address, a path or a name.
 const NAME_WORDS: [&str; 14] = [
     "bootstrap",
@@ -146,7 +148,7 @@ fn all_settings(deployment: &mut Deployment) -> Vec<&mut Settings> {
 }
 
 /// Hides the values of credentials. An unknown key may be one, so it keeps only a boolean or an amount.
-pub(super) fn remove_secrets(deployment: &mut Deployment) {
+pub(crate) fn remove_secrets(deployment: &mut Deployment) {
     for settings in all_settings(deployment) {
         settings.retain(|key, setting| is_known(key) || is_assignment(key, &setting.value));
         for (key, setting) in settings {
@@ -157,8 +159,9 @@ pub(super) fn remove_secrets(deployment: &mut Deployment) {
     }
 }
 
-/// After a missing backslash, a line of a private key or a token reads as a key.
-fn is_assignment(key: &str, value: &str) -> bool {
+/// Returns whether a line is plainly an assignment. After a missing backslash, a line of a private key or a token reads
+/// as a key.
+pub(crate) fn is_assignment(key: &str, value: &str) -> bool {
     const WORD_LENGTH_MAX: usize = 32;
     let is_word = |word: &str| word.len() <= WORD_LENGTH_MAX && word.chars().all(char::is_alphanumeric);
     key.split(['.', '_', '-']).all(is_word) && !value.trim_matches('=').is_empty()
@@ -174,6 +177,17 @@ fn may_be_secret(key: &str, value: &str) -> bool {
     }
     let is_amount = is_number && (value.len() <= 3 || has_word(key, &AMOUNT_WORDS));
     has_login(value) || !(is_amount || is_known(key))
+}
+
+/// Returns whether a value may be a credential or have one in it. `key` is the last key of its path, in any spelling.
+pub(crate) fn may_hold_secret(key: &str, value: &str) -> bool {
+    let key = key.to_lowercase().replace(['_', '-'], ".");
+    let is_number = value.parse::<i64>().is_ok();
+    if matches!(value, "true" | "false" | "") || (is_number && has_word(&key, &AMOUNT_WORDS)) {
+        return false;
+    }
+    let is_key = key.ends_with(".key") || key.ends_with("apikey");
+    is_key || has_word(&key, &SECRET_WORDS) || has_word(value, &CREDENTIAL_WORDS) || has_login(value)
 }
 
 /// Recognizes an address such as `https://user:password@host`.
@@ -234,6 +248,5 @@ pub(super) fn variable_gap(key: &str, setting: &Setting) -> Option<Gap> {
         cause: format!("{key} depends on the variable {name}"),
         remedy: format!("add --var {name}=VALUE"),
         hides: Vec::new(),
-        unread: [setting.value.clone()].into(),
     })
 }

@@ -232,7 +232,7 @@ pub(super) fn at_least_three_zones(mut named: Vec<&str>) -> Vec<String> {
 }
 
 /// Returns the numbers at the start of a version: 3 and 9 for `3.9.x.kraft` and for `3.9-IV0`.
-pub(super) fn version_numbers(text: &str) -> Vec<u16> {
+pub(crate) fn version_numbers(text: &str) -> Vec<u16> {
     let release = text.split_once('-').map_or(text, |(release, _)| release);
     release.split('.').map_while(|part| part.parse().ok()).take(3).collect()
 }

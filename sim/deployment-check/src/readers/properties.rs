@@ -4,9 +4,10 @@ use super::{
     Context, FileRole, Findings, FoundCluster, InputFile, file_name, keys,
     nodes::{self, NodeSource},
     refusal::{self, Refusal},
+    unread,
     variables::{self, Syntax},
 };
-use crate::model::{Client, ClientName, ClientRole, Origin, Setting, Settings};
+use crate::model::{Client, ClientName, ClientRole, Declaration, Origin, PropertyOwner, Setting, Settings, kind};
 use metadata::config::file;
 use scenario::{ScenarioError, properties_file};
 
@@ -19,14 +20,6 @@ pub(super) fn parse(path: &str, text: &str) -> Result<Settings, ScenarioError> {
         settings.insert(key, Setting::stated(value.trim().to_owned(), Origin::at(path, line)));
     }
     Ok(settings)
-}
-
-/// Returns what a file says, whatever its comments, its empty lines and the order of its keys.
-pub(super) fn canonical_text(file: &InputFile) -> String {
-    match parse(&file.path, &file.text) {
-        Ok(settings) => settings.iter().map(|(key, setting)| format!("{key}={}\n", setting.value)).collect(),
-        Err(_) => file.text.clone(),
-    }
 }
 
 pub(super) fn read(
@@ -54,22 +47,38 @@ pub(super) fn read(
                 let is_taken = findings.clients.iter().any(|other| other.name == name && other.origin != origin);
                 let name = if is_taken { ClientName::File(file.path.clone()) } else { name };
                 let library = context.options.library.clone();
+                let owner = PropertyOwner::Client(library.clone());
+                findings.declarations.push(declaration(kind::CLIENT, &origin, &config, &owner));
                 let client = Client { name, role: ClientRole::Producer, library, config, origin };
                 findings.clients.extend(roles.into_iter().map(|role| Client { role, ..client.clone() }));
             }
-            Err(refusal) => findings.refuse(file, refusal)?,
+            Err(refusal) => {
+                findings.declarations.extend(unread::of_file(file, &[]));
+                findings.refuse(file, refusal)?;
+            }
         }
     }
 
     for members in nodes::group(servers) {
-        let deployment = match &members[..] {
+        let mut deployment = match &members[..] {
             [only] => Ok(nodes::uncounted(only)),
             _ => nodes::counted(&members),
         };
+        if let Ok(deployment) = &mut deployment {
+            let declare =
+                |node: &NodeSource| declaration(kind::SERVER, &node.origin, &node.config, &PropertyOwner::Server);
+            deployment.declarations = members.iter().map(declare).collect();
+        }
         let NodeSource { name, origin, .. } = members[0].clone();
         findings.clusters.push(FoundCluster { name, origin, deployment });
     }
     Ok(())
+}
+
+fn declaration(kind: &str, origin: &Origin, config: &Settings, owner: &PropertyOwner) -> Declaration {
+    let mut declaration = Declaration::new(kind, None, origin.clone());
+    declaration.add_properties("", config, owner);
+    declaration
 }
 
 fn is_for_server(file: &InputFile, config: &Settings) -> bool {

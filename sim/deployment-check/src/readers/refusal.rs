@@ -1,7 +1,7 @@
 //! Pure. Names a file that no reader takes, and says how to check what it describes.
 
 use super::{InputFile, compose, detection::extension, file_name, keys, tree::Tree};
-use crate::model::{Gap, HiddenSetting, Origin, Settings, UncheckedInput};
+use crate::model::{Gap, HiddenSetting, Origin, Settings};
 use scenario::ScenarioError;
 
 pub(super) const GIVE_SUPPORTED: &str = "give a properties file, Strimzi's resources, a Compose file, Spring's \
@@ -10,6 +10,8 @@ pub(super) const GIVE_ONE_ENVIRONMENT: &str =
     "name the files of one environment, or give the output of `kustomize build`";
 pub(super) const CHECK_RUNNING: &str = "check the running cluster with -b HOST:PORT";
 pub(super) const GIVE_CLIENT: &str = "write the client's settings in a properties file, and give it with --producer-config or --consumer-config, and --library";
+/// The id of the gap for a file that configures Kafka, and that no reader takes.
+pub(crate) const UNREAD_FILE: &str = "unread-file";
 const GIVE_PLAN: &str = "give the output of `terraform show -json`, for a plan or for the state";
 const RENDER_CHART: &str =
     "give the output of `helm template` if it has Strimzi's resources, or else check the running cluster with -b";
@@ -52,21 +54,19 @@ pub(super) struct Refusal {
     pub matters: bool,
     /// Whether it seems to create topics.
     pub has_topics: bool,
-    /// The file, for a comparison with a baseline.
-    pub unchecked: Box<UncheckedInput>,
+    /// The server properties that it names.
+    hides: Vec<HiddenSetting>,
 }
 
 impl Refusal {
     pub fn new(file: &InputFile, reason: impl Into<String>, remedy: &str) -> Self {
-        let origin = Origin::of_file(&file.path);
-        let content = Vec::from_iter(significant_lines(file)).join("\n");
         Self {
-            origin,
+            origin: Origin::of_file(&file.path),
             reason: reason.into(),
             remedy: remedy.into(),
             matters: configures_cluster(file),
             has_topics: declares_topics(file),
-            unchecked: Box::new(UncheckedInput { file: file.path.clone(), kind: None, content }),
+            hides: keys::hidden_in(&significant_text(file)),
         }
     }
 
@@ -75,25 +75,30 @@ impl Refusal {
     }
 
     pub fn gap(self) -> Gap {
-        let mut hides = keys::hidden_in(&self.unchecked.content);
+        let mut hides = self.hides;
         if self.has_topics {
             hides.push(HiddenSetting::Topics);
         }
         Gap {
-            id: "unread-file".into(),
+            id: UNREAD_FILE.into(),
             value: file_name(&self.origin.file).into(),
             cause: format!("{} configures Kafka and was not read ({})", file_name(&self.origin.file), self.reason),
             remedy: format!("name the files to check, or {}", self.remedy),
             origin: self.origin,
             hides,
-            unread: [self.unchecked.content].into(),
         }
     }
 }
 
-/// Returns the lines that are neither empty nor a comment.
-fn significant_lines(file: &InputFile) -> impl Iterator<Item = &str> {
-    file.text.lines().map(str::trim_end).filter(|line| !line.is_empty() && !line.trim_start().starts_with('#'))
+/// Returns the lines that are neither empty nor a comment, each with its number.
+pub(super) fn significant_lines(file: &InputFile) -> impl Iterator<Item = (usize, &str)> {
+    let is_comment = |line: &str| ["#", "// "].iter().any(|mark| line.trim_start().starts_with(mark));
+    (1..).zip(file.text.lines().map(str::trim_end)).filter(move |(_, line)| !line.is_empty() && !is_comment(line))
+}
+
+/// Returns a file without its comments and its empty lines.
+pub(super) fn significant_text(file: &InputFile) -> String {
+    significant_lines(file).flat_map(|(_, line)| [line, "\n"]).collect()
 }
 
 /// Returns whether a file is a shell script.
@@ -112,12 +117,12 @@ pub(super) fn declares_topics(file: &InputFile) -> bool {
     if !["topic", "Topic", "TOPIC"].iter().any(|word| file.text.contains(word)) {
         return false;
     }
-    let has = |word: &str| significant_lines(file).any(|line| line.contains(word));
+    let has = |word: &str| significant_lines(file).any(|(_, line)| line.contains(word));
     if has("kafka-topics") && has("--create") {
         return true;
     }
 
-    let entries = significant_lines(file).flat_map(|line| line.split([',', '{']));
+    let entries = significant_lines(file).flat_map(|(_, line)| line.split([',', '{']));
     let names = Vec::from_iter(entries.filter_map(|entry| Some(keys::letters(entry.split_once([':', '='])?.0))));
     let has_partitions = names.iter().any(|name| name.ends_with("partitions") || name.ends_with("partitioncount"));
     let has_replicas = names.iter().any(|name| name.ends_with("replicationfactor") || name == "replication");
@@ -125,7 +130,8 @@ pub(super) fn declares_topics(file: &InputFile) -> bool {
     (has_partitions && has_replicas) || TOPIC_WORDS.iter().any(|word| letters.contains(word))
 }
 
-fn configures_cluster(file: &InputFile) -> bool {
+/// Returns whether a file seems to configure brokers or topics.
+pub(super) fn configures_cluster(file: &InputFile) -> bool {
     // The scripts of a repository start brokers for tests and demonstrations, which are not the deployment.
     if is_script(file) {
         return declares_topics(file);
@@ -166,7 +172,7 @@ pub(super) fn of_text(file: &InputFile) -> Option<Refusal> {
 
 /// Recognizes an action of a template that is a whole line or a whole value. Within a longer value or in quotes, the
 /// same braces occur in alerting rules and in the options of Docker.
-fn of_template(file: &InputFile) -> Option<Refusal> {
+pub(super) fn of_template(file: &InputFile) -> Option<Refusal> {
     let is_action = |text: &str| ["{{", "{%", "<%"].iter().any(|start| text.trim_start().starts_with(start));
     let has_action = |line: &str| !line.trim_start().starts_with('#') && line.splitn(2, [':', '=']).any(is_action);
     let is_rendered = file.text.contains("\n# Source: ");
@@ -217,7 +223,6 @@ pub(super) fn of_kubernetes(file: &InputFile, resources: &[&Tree]) -> Refusal {
     };
     let mut refusal = Refusal::new(file, format!("this is a Kubernetes {kind}"), remedy);
     refusal.matters &= kind == "ConfigMap" || refusal.has_topics;
-    refusal.unchecked.kind = Some(kind.into());
     refusal
 }
 
@@ -228,7 +233,6 @@ pub(super) fn of_resource(file: &InputFile, resource: &Tree) -> Refusal {
     let mut refusal = Refusal::new(&alone, format!("a Kubernetes {kind} in it creates topics"), CHECK_RUNNING);
     refusal.origin = resource.origin();
     refusal.matters &= refusal.has_topics;
-    refusal.unchecked.kind = Some(kind.into());
     refusal
 }
 

@@ -18,10 +18,7 @@ impl Deployment {
     pub fn to_json(&self) -> String {
         let mut saved = SavedDeployment { gregor_deployment: self.clone() };
         keys::remove_secrets(&mut saved.gregor_deployment);
-        saved.gregor_deployment.unchecked.clear();
-        for gap in &mut saved.gregor_deployment.gaps {
-            gap.unread.clear();
-        }
+        saved.gregor_deployment.declarations.clear();
         serde_json::to_string_pretty(&saved).expect("all keys are strings") + "\n"
     }
 }

@@ -14,14 +14,11 @@ use super::{
     tree::{self, Tree},
     variables,
 };
-use crate::model::{Client, ClientName, ClientRole, Settings};
+use crate::model::{Client, ClientName, ClientRole, Declaration, Origin, Settings, kind};
 use collections::SortedMap;
 use profiles::SpringApplication;
 use scenario::ScenarioError;
 use std::path::Path;
-
-/// Starts the assumption that names the keys without effect.
-pub(crate) const IGNORED_KEYS: &str = "Spring Boot ignores these keys of spring.kafka";
 
 pub(super) fn has_standard_name(path: &str) -> bool {
     let name = file_name(path);
@@ -84,11 +81,16 @@ pub(super) fn read(
     for (home, members) in applications {
         let application = SpringApplication::load(&members, context)?;
         findings.profiles.extend(application.profiles());
-        let mut clients = clients(&application, home, context, findings)?;
+        let mut declaration = Declaration::new(kind::SPRING, None, Origin::of_file(&members[0].0.path));
+        let mut clients = clients(&application, home, context, findings, &mut declaration)?;
         if members.iter().all(|(file, _)| file.role == FileRole::Producer) {
             clients.retain(|client| client.role == ClientRole::Producer);
         } else if members.iter().all(|(file, _)| file.role == FileRole::Consumer) {
             clients.retain(|client| client.role == ClientRole::Consumer);
+        }
+
+        if !declaration.values.is_empty() {
+            findings.declarations.push(declaration);
         }
 
         if clients.is_empty() {
@@ -122,6 +124,7 @@ fn clients(
     home: &Path,
     context: &Context<'_>,
     findings: &mut Findings,
+    declaration: &mut Declaration,
 ) -> Result<Vec<Client>, ScenarioError> {
     let mut clients = Vec::new();
     for profiles in application.selections(&context.options.profiles) {
@@ -133,7 +136,7 @@ fn clients(
             name = with_profiles(module_name(home));
         }
 
-        clients.extend(binding::clients(&name, &environment, findings)?);
+        clients.extend(binding::clients(&name, &environment, findings, declaration)?);
     }
     Ok(clients)
 }

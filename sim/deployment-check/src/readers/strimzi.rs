@@ -4,14 +4,13 @@ mod labels;
 mod zones;
 
 use super::{
-    Context, Findings, FoundCluster, FoundTopic,
+    Context, Findings, FoundCluster, FoundTopic, kubernetes,
     nodes::{NODES_MAX, version_numbers},
     refusal::GIVE_ONE_ENVIRONMENT,
     tree::Tree,
     variables::{self, Syntax},
 };
-use crate::model::{Deployment, Gap, Node, Origin, Platform, Setting, Storage, Topic};
-use collections::SortedSet;
+use crate::model::{Declaration, Deployment, Gap, Node, Origin, Platform, PropertyOwner, Setting, Storage, Topic};
 use labels::PodLabels;
 use scenario::ScenarioError;
 
@@ -28,6 +27,9 @@ const PERMITTED_KEYS: [&str; 7] = [
     "controller.socket.timeout.ms",
     "zookeeper.connection.timeout.ms",
 ];
+
+/// Says that the files have a pool without its cluster.
+pub(super) const WITHOUT_CLUSTER: &str = "belongs to no Kafka resource in these files";
 
 /// Nodes that are alike: a `KafkaNodePool`, or the brokers of a `Kafka` without pools.
 struct Pool<'a> {
@@ -58,7 +60,7 @@ pub(super) fn read(
 
     for pool in &pools {
         if !clusters.iter().any(|kafka| belongs_to(pool, kafka)) {
-            let message = format!("the pool {} belongs to no Kafka resource in these files: give that too", name(pool));
+            let message = format!("the pool {} {WITHOUT_CLUSTER}: give that too", name(pool));
             let name = cluster_label(pool).unwrap_or_default().to_owned();
             if !findings.clusters.iter().any(|cluster| cluster.name == name) {
                 let deployment = Err(pool.origin().error(message));
@@ -70,15 +72,39 @@ pub(super) fn read(
         let mut own = pools.clone();
         own.retain(|pool| belongs_to(pool, kafka) && !has_nearer_cluster(pool, kafka, &clusters));
         own.sort_by_key(|pool| name(pool));
-        let deployment = cluster(kafka, &own);
+        let mut deployment = cluster(kafka, &own);
+        if let Ok(deployment) = &mut deployment {
+            deployment.declarations.push(declare_cluster(kafka));
+            deployment.declarations.extend(own.into_iter().map(kubernetes::whole));
+        }
         findings.clusters.push(FoundCluster { name: name(kafka).into(), origin: kafka.origin(), deployment });
     }
     for resource in of_kind(&resources, "KafkaTopic") {
-        findings
-            .topics
-            .push(FoundTopic { cluster: cluster_label(resource).map(String::from), topic: topic(resource)? });
+        let topic = topic(resource)?;
+        let mut declaration = Declaration { name: Some(topic.name.clone()), ..kubernetes::whole(resource) };
+        declaration.add_properties("spec/config", &topic.config, &PropertyOwner::Topic);
+        findings.topics.push(FoundTopic { cluster: cluster_label(resource).map(String::from), topic, declaration });
     }
     Ok(())
+}
+
+fn declare_cluster(kafka: &Tree) -> Declaration {
+    let mut declaration = kubernetes::whole(kafka);
+    let config = kafka.at("spec.kafka.config").map(Tree::flatten).unwrap_or_default();
+    declaration.add_properties("spec/kafka/config", &config, &PropertyOwner::Server);
+    // These sections turn a program on, even if all that they have is harmless to remove.
+    for section in ["spec.cruiseControl", "spec.entityOperator.topicOperator", "spec.entityOperator.userOperator"] {
+        if let Some(value) = kafka.at(section) {
+            declaration.add(format!("{}/enabled", section.replace('.', "/")), "true", &value.origin());
+        }
+    }
+    declaration
+}
+
+/// Returns the Kafka cluster to which a user belongs. The label of a connector names its Connect cluster instead.
+pub(super) fn cluster_of(declaration: &Declaration) -> Option<&str> {
+    let label = declaration.values.get("metadata/labels/strimzi.io~1cluster")?;
+    matches!(declaration.kind.as_str(), "KafkaUser" | "KafkaRebalance").then_some(&label.text)
 }
 
 fn of_kind<'a>(resources: &'a [Tree], kind: &str) -> Vec<&'a Tree> {
@@ -151,7 +177,6 @@ fn cluster(kafka: &Tree, pool_resources: &[&Tree]) -> Result<Deployment, Scenari
             cause: format!("no KafkaNodePool says which nodes the cluster {} has", name(kafka)),
             remedy: "give the files of its pools too".into(),
             hides: Vec::new(),
-            unread: SortedSet::new(),
         });
         return Ok(deployment);
     }
@@ -271,7 +296,7 @@ fn preferred_ids(pool: &Tree) -> Vec<i32> {
 }
 
 /// Returns the bytes of a Kubernetes quantity, such as `1.5Ti` or `100G`.
-fn quantity(text: &str) -> Option<f64> {
+pub(crate) fn quantity(text: &str) -> Option<f64> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
     let base: f64 = if unit.ends_with('i') { 1024.0 } else { 1000.0 };
     let prefix = unit.trim_end_matches('i');

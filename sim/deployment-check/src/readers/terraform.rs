@@ -8,8 +8,8 @@ use super::{
     refusal::{CHECK_RUNNING, Refusal},
     tree::Tree,
 };
-use crate::model::{Gap, HiddenSetting, Topic, UncheckedInput};
-use collections::{SortedMap, SortedSet};
+use crate::model::{Acl, Declaration, Gap, HiddenSetting, Topic};
+use collections::SortedMap;
 use scenario::ScenarioError;
 
 /// The types of other services' clusters and topics, whose defaults and placement are unknown.
@@ -57,15 +57,7 @@ impl<'a> Resource<'a> {
 
     fn gap(&self, id: &str, cause: String, hides: Vec<HiddenSetting>) -> Gap {
         let origin = self.values.origin();
-        Gap {
-            id: id.into(),
-            value: self.address.clone(),
-            origin,
-            cause,
-            remedy: CHECK_RUNNING.into(),
-            hides,
-            unread: SortedSet::new(),
-        }
+        Gap { id: id.into(), value: self.address.clone(), origin, cause, remedy: CHECK_RUNNING.into(), hides }
     }
 
     fn gap_if_unknown(&self, attribute: &str, hidden: HiddenSetting) -> Option<Gap> {
@@ -73,9 +65,25 @@ impl<'a> Resource<'a> {
         self.is_unknown(attribute).then(|| self.gap(attribute, cause, vec![hidden]))
     }
 
-    fn unchecked(&self) -> UncheckedInput {
-        let content = self.values.canonical_text();
-        UncheckedInput { file: self.values.origin().file, kind: Some(self.kind.into()), content }
+    fn declaration(&self) -> Declaration {
+        let mut declaration = Declaration::new(self.kind, Some(&self.address), self.values.origin());
+        self.values.declare("", &mut declaration);
+        declaration
+    }
+
+    /// Returns the declaration of a `kafka_acl`.
+    fn acl(&self) -> Declaration {
+        let text = |key: &str, default: &'a str| self.values.text_at(key).unwrap_or(default);
+        let acl = Acl {
+            principal: format!("{}@{}", text("acl_principal", ""), text("acl_host", "*")),
+            is_allow: text("acl_permission_type", "").eq_ignore_ascii_case("allow"),
+            operation: text("acl_operation", "").to_lowercase(),
+            resource_type: text("resource_type", "").to_lowercase(),
+            resource_name: text("resource_name", "*").into(),
+            is_prefix: text("resource_pattern_type_filter", "").eq_ignore_ascii_case("prefixed"),
+            origin: self.values.origin(),
+        };
+        Declaration { acls: vec![acl], ..Declaration::new(self.kind, Some(&self.address), self.values.origin()) }
     }
 }
 
@@ -108,13 +116,13 @@ pub(super) fn read(files: &[(&InputFile, Tree)], side: Side, findings: &mut Find
                 }
                 kind if OTHER_TYPES.contains(&kind) => {
                     let cause = format!("gregor does not know the defaults of {kind}");
-                    let unread = [resource.values.canonical_text()].into();
-                    others.push(Gap { unread, ..resource.gap(kind, cause, vec![HiddenSetting::Topics]) });
-                    findings.unchecked.push(resource.unchecked());
+                    others.push(resource.gap(kind, cause, vec![HiddenSetting::Topics]));
+                    findings.declarations.push(resource.declaration());
                 }
+                "kafka_acl" => findings.declarations.push(resource.acl()),
                 // It is read with its cluster.
                 "aws_msk_configuration" => {}
-                _ => findings.unchecked.push(resource.unchecked()),
+                _ => findings.declarations.push(resource.declaration()),
             }
         }
 
@@ -145,7 +153,6 @@ fn replacement(change: &Tree) -> Option<Gap> {
         origin: change.origin(),
         remedy: "undo the change that forces the replacement".into(),
         hides: Vec::new(),
-        unread: SortedSet::new(),
     })
 }
 
@@ -215,6 +222,6 @@ fn add_topic(resource: &Resource<'_>, findings: &mut Findings) -> Result<(), Sce
     let configs = HiddenSetting::TopicConfig { topic: topic.name.clone(), key: None };
     findings.gaps.extend(resource.gap_if_unknown("replication_factor", replicas));
     findings.gaps.extend(resource.gap_if_unknown("config", configs));
-    findings.topics.push(FoundTopic { cluster: None, topic });
+    findings.topics.push(FoundTopic { cluster: None, declaration: Declaration::of_topic(&topic), topic });
     Ok(())
 }

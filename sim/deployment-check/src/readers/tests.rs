@@ -430,9 +430,6 @@ fn mounted_properties_that_image_may_not_read_are_an_input_and_no_second_cluster
     let files = [("c.yaml", compose), ("a.properties", "node.id=7\nnum.partitions=2")];
     let found = try_read(&files, FileRole::Found, &files, &ReadOptions::default()).unwrap();
     assert_eq!(gap_ids(&found.deployment), ["mounted-file"]);
-
-    let named = try_read(&files[..1], FileRole::Named, &files, &ReadOptions::default()).unwrap();
-    assert_eq!(Vec::from_iter(named.files.iter().map(|file| file.path.as_str())), ["c.yaml", "a.properties"]);
 }
 
 #[test]

@@ -3,9 +3,12 @@
 //! Aliases and merge keys (`<<`) are expanded, so a value from an anchor has the anchor's line. Scalars stay text, so
 //! the version `3.10` does not become the number 3.1.
 
+#[cfg(test)]
+pub(super) mod variants;
+
 use super::variables;
-use crate::model::{Origin, Setting, Settings};
-use collections::SortedMap;
+use crate::model::{Declaration, Origin, Setting, Settings, path};
+use collections::{SortedMap, SortedSet};
 use granit_parser::{Event, Parser, ScalarStyle};
 use scenario::ScenarioError;
 use std::rc::Rc;
@@ -16,6 +19,8 @@ const COPIED_BYTES_MAX: usize = 32 << 20;
 const DEPTH_MAX: usize = 128;
 /// No property has a longer key. Each value of a mapping repeats the keys above it, so their length needs a bound.
 const KEY_BYTES_MAX: usize = 256;
+/// The keys that identify the items of a list in Kubernetes, so that their order does not matter.
+const ITEM_KEYS: [&str; 5] = ["name", "id", "topologyKey", "podAffinityTerm.topologyKey", "key"];
 
 /// A value of a document.
 #[derive(Clone, Debug)]
@@ -125,6 +130,29 @@ impl Tree {
         }
     }
 
+    /// Adds the leaves to a declaration, below the path `at`. An empty mapping is a leaf too.
+    pub fn declare(&self, at: &str, declaration: &mut Declaration) {
+        // As with `flatten`, each leaf repeats the keys above it.
+        let is_too_deep = at.len() > 2 * KEY_BYTES_MAX;
+        let children = match &self.content {
+            Content::Null => return,
+            Content::Text(text) => return declaration.add(at.into(), text.trim(), &self.origin()),
+            _ if is_too_deep => return declaration.add(at.into(), self.canonical_text(), &self.origin()),
+            Content::List(items) if items.iter().all(|item| item.text().is_some()) => {
+                let texts = Vec::from_iter(items.iter().filter_map(Self::text));
+                return declaration.add(at.into(), texts.join(","), &self.origin());
+            }
+            Content::List(items) => item_names(items).into_iter().zip(items).collect(),
+            Content::Map(entries) => Vec::from_iter(entries.iter().map(|(key, value)| (key.clone(), value))),
+        };
+        if children.is_empty() {
+            declaration.add(at.into(), "", &self.origin());
+        }
+        for (key, child) in children {
+            child.declare(&path::child(at, &key), declaration);
+        }
+    }
+
     /// Returns the value in one line, which is the same whatever its comments, its layout and the order of its keys.
     pub fn canonical_text(&self) -> String {
         match &self.content {
@@ -167,6 +195,16 @@ impl Tree {
         };
         Some(size_of::<Self>() + content?)
     }
+}
+
+/// Returns what identifies each item of a list, or else their indexes.
+fn item_names(items: &[Tree]) -> Vec<String> {
+    let name = |item: &Tree| ITEM_KEYS.iter().find_map(|key| item.text_at(key)).map(String::from);
+    let names = Vec::from_iter(items.iter().filter_map(name));
+    if SortedSet::from_iter(&names).len() == items.len() {
+        return names;
+    }
+    (0..items.len()).map(|index| index.to_string()).collect()
 }
 
 /// Returns the documents of a YAML or JSON file, without the empty ones.

@@ -29,7 +29,7 @@ pub(super) fn expand(text: &str, syntax: Syntax, lookup: Lookup<'_>) -> String {
 }
 
 /// Returns the name of the first variable that is left in an expanded text.
-pub(super) fn unresolved(text: &str) -> Option<&str> {
+pub(crate) fn unresolved(text: &str) -> Option<&str> {
     let (_, rest) = text.split_once("${")?;
     Some(rest.split_once('}')?.0)
 }

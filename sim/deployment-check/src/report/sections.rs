@@ -127,7 +127,8 @@ pub(crate) fn survey(plan: &CheckPlan) -> Section {
 /// Shows the outcomes of the standard failures, and says which did not run.
 pub(crate) fn costs(results: &CheckReport<'_>) -> Section {
     let standard = results.rows.iter().filter(|row| row.failure.incident.is_none()).collect();
-    let mut blocks = vec![cost_table(results.plan, standard), Block::Paragraph(COST_LEGEND.into())];
+    let legend = if results.rows.is_empty() { "" } else { COST_LEGEND };
+    let mut blocks = vec![cost_table(results.plan, standard), Block::Paragraph(legend.into())];
     blocks.extend(footnotes(results.rows, true).into_iter().map(Block::Paragraph));
     Section::new("What each failure costs", blocks)
 }

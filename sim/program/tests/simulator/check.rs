@@ -132,18 +132,25 @@ fn check_passes_sound_cluster_with_zookeeper_and_names_its_known_risk() {
 }
 
 #[test]
-fn gate_names_changed_file_that_it_does_not_check() {
+fn gate_asks_about_removed_right_without_a_run_until_that_is_accepted() {
     let folder = tempfile::tempdir().unwrap();
     for (side, operations) in [("old", "[Read, Write]"), ("new", "[Read]")] {
         let directory = folder.path().join(side);
-        let user = format!("apiVersion: kafka.strimzi.io/v1\nkind: KafkaUser\nspec: {{ operations: {operations} }}");
+        let user = format!(
+            "apiVersion: kafka.strimzi.io/v1\nkind: KafkaUser\nmetadata: {{ name: shop }}\nspec:\n  authorization:\n    \
+             acls: [{{ resource: {{ type: topic, name: orders }}, operations: {operations} }}]"
+        );
         fs::create_dir(&directory).unwrap();
         fs::write(directory.join("server.properties"), SOUND).unwrap();
         fs::write(directory.join("users.yaml"), user).unwrap();
     }
-    let (out, _) = sim(folder.path(), "check new --baseline old --only offsets-one-replica --no-advice -o json", 0);
-    let report: Value = serde_json::from_str(&out).unwrap();
-    assert!(report["verdict"]["headline"].as_str().unwrap().ends_with("KafkaUser in new/users.yaml"), "{out}");
+    let (out, _) = sim(folder.path(), "check new --baseline old", 7);
+    assert!(out.contains("old/users.yaml:6: this change removes") && out.contains("No run was needed"), "{out}");
+
+    let name = out.split_whitespace().skip_while(|word| *word != "--accept").nth(1).unwrap().trim_matches('\'');
+    assert!(name.starts_with("KafkaUser/shop:acls.allow.topic.orders.write="), "{out}");
+    sim(folder.path(), &format!("check new --baseline old --accept {name} retired"), 0);
+    sim(folder.path(), "check old --baseline new", 0);
 }
 
 #[test]

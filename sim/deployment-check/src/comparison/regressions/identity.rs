@@ -6,10 +6,20 @@ use crate::{
     readers::{ID_KEYS, ZOOKEEPER},
 };
 use collections::{SortedMap, SortedSet};
+use scenario::open_question::OpenQuestion;
 
 /// Returns whether the inputs are so alike that a node of one can be found in the other.
-pub(super) fn is_comparable(old: &Deployment, new: &Deployment) -> bool {
+fn is_comparable(old: &Deployment, new: &Deployment) -> bool {
     old.platform == new.platform && counts_nodes(old) == counts_nodes(new)
+}
+
+/// Returns an open question if both sides state a cluster, but in ways that cannot be compared.
+pub(in crate::comparison) fn change_of_kind(old: &Layout, new: &Layout) -> Option<OpenQuestion> {
+    let are_stated = !old.is_cluster_assumed && !new.is_cluster_assumed;
+    let cause = "the inputs are of different kinds, so only their properties and their replicas are compared";
+    let question =
+        OpenQuestion::new("different-inputs", cause, "check that each node keeps its id, its data and its listeners");
+    (are_stated && !is_comparable(&old.deployment, &new.deployment)).then_some(question)
 }
 
 /// Returns whether both inputs name their nodes, so that a removed one is a regression.

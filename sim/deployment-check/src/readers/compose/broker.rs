@@ -6,7 +6,7 @@ use super::{
     topics::statements,
 };
 use crate::{
-    model::{Gap, HiddenSetting, Setting, Settings, Storage},
+    model::{Gap, HiddenSetting, Setting, Settings, Storage, path},
     readers::{
         Context, file_name, keys,
         nodes::{NodeSource, ROLES, ZOOKEEPER},
@@ -16,7 +16,6 @@ use crate::{
         variables::{self, Syntax},
     },
 };
-use collections::SortedSet;
 use scenario::{ScenarioError, image_variables};
 
 const START_SCRIPT: &str = "kafka-server-start";
@@ -76,6 +75,12 @@ impl<'a> KafkaService<'a> {
         self.node.quorum().is_empty().then(|| gap.origin.error(message))
     }
 
+    /// Returns whether the node has data in a volume or a directory of the host, named as in [`Service::volumes`].
+    pub fn keeps_data_in(&self, source: &str) -> bool {
+        let mut places = self.node.storage.iter().flat_map(|storage| storage.logs.iter().chain(&storage.metadata));
+        places.any(|place| path::is_within(place, source))
+    }
+
     fn storage(&self, image: Option<Image>) -> Storage {
         let service = self.service;
         let default_directory = image.map_or(DEFAULT_DIRECTORY, Image::data_directory);
@@ -101,7 +106,6 @@ impl<'a> KafkaService<'a> {
             cause: format!("the version and the defaults of the image {name} are unknown"),
             remedy: CHECK_RUNNING.into(),
             hides: vec![HiddenSetting::ServerProperties],
-            unread: SortedSet::new(),
         });
         let has_bitnami_variables = self.service.variables().keys().any(|name| image_variables::is_bitnami(name));
         let image = if has_bitnami_variables { Image::Bitnami } else { Image::Apache };
@@ -144,7 +148,6 @@ impl<'a> KafkaService<'a> {
                 cause: format!("the command starts Kafka with {path}, which only the container has"),
                 remedy: CHECK_RUNNING.into(),
                 hides: vec![HiddenSetting::ServerProperties],
-                unread: [command.value.clone()].into(),
             });
         }
         Ok(())
@@ -166,7 +169,8 @@ impl<'a> KafkaService<'a> {
         if let Some(path) =
             mounted_properties(self.service).filter(|path| image.config_paths().iter().all(|known| known != path))
         {
-            let file = self.service.mounted(path, context).and_then(Result::ok);
+            // This keeps the file from counting as a cluster of its own.
+            self.service.mounted(path, context);
             self.gaps.push(Gap {
                 id: "mounted-file".into(),
                 value: path.into(),
@@ -174,7 +178,6 @@ impl<'a> KafkaService<'a> {
                 cause: format!("the image is not known to read {path}, so the runs leave it out"),
                 remedy: format!("set its properties in 'environment', or {CHECK_RUNNING}"),
                 hides: vec![HiddenSetting::ServerProperties],
-                unread: file.iter().map(properties::canonical_text).collect(),
             });
         }
 
@@ -248,7 +251,6 @@ impl<'a> KafkaService<'a> {
                         id: "command".into(),
                         cause: format!("a script sets {key}"),
                         hides: vec![HiddenSetting::ServerProperty(key.clone())],
-                        unread: [statement.trim().to_owned()].into(),
                         value: key,
                         origin: script.origin.clone(),
                         remedy: format!("set it in 'environment', or {CHECK_RUNNING}"),

@@ -54,7 +54,7 @@ pub(in crate::readers) fn is_broker_image(reference: &str) -> bool {
 }
 
 /// Splits `registry:5000/apache/kafka:4.1.0@sha256:..` into the repository and the tag.
-fn split_reference(reference: &str) -> (&str, &str) {
+pub(super) fn split_reference(reference: &str) -> (&str, &str) {
     let name = reference.split_once('@').map_or(reference, |(name, _)| name);
     name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((name, "latest"))
 }

@@ -1,7 +1,7 @@
 //! Pure. The services of a Compose project, after its variables, `include`, `extends`, `env_file` and later files.
 
 use crate::{
-    model::{Gap, HiddenSetting, Origin, Setting, Settings},
+    model::{Gap, HiddenSetting, Origin, Setting, Settings, path},
     readers::{
         Context, InputFile, directory, file_name,
         nodes::NODES_MAX,
@@ -9,7 +9,7 @@ use crate::{
         variables::{self, Syntax},
     },
 };
-use collections::{SortedMap, SortedSet};
+use collections::SortedMap;
 use metadata::config::file::split_list;
 use scenario::ScenarioError;
 use std::path::Path;
@@ -41,7 +41,9 @@ pub(super) struct Service {
     /// The files of `env_file` that are missing.
     pub gaps: Vec<Gap>,
     /// The named volumes and the paths on the host, by their path in the container.
-    volumes: Settings,
+    pub volumes: Settings,
+    /// The values that no other field has completely, by their [`path`].
+    pub other_keys: SortedMap<String, Tree>,
     working_directory: String,
     environment: Settings,
     from_env_files: Settings,
@@ -73,6 +75,16 @@ impl Service {
         })?;
         let on_host = format!("{}{}", source.value, &path[target.len()..]);
         Some(context.open(&source.origin.file, &on_host).ok_or_else(|| missing(&on_host, &source.origin)))
+    }
+
+    /// Returns the file of the host that is mounted at `target`, for a comparison.
+    pub fn peek(&self, target: &str, context: &Context<'_>) -> Option<InputFile> {
+        let source = self.mounts.get(target)?;
+        context.peek(&source.origin.file, &source.value)
+    }
+
+    pub fn is_zookeeper(&self) -> bool {
+        self.image.as_ref().is_some_and(|image| image.value.contains("zookeeper"))
     }
 
     /// Returns the target and the source of the innermost volume that holds a path of the container.
@@ -129,7 +141,6 @@ fn missing(path: &str, origin: &Origin) -> Gap {
         cause: format!("{path} cannot be read"),
         remedy: "put it where the Compose file expects it".into(),
         hides: vec![HiddenSetting::ServerProperties, HiddenSetting::Topics],
-        unread: SortedSet::new(),
     }
 }
 
@@ -278,6 +289,8 @@ impl<'a> Project<'a> {
             service.mounts.extend(definition.items_at(key).iter().filter_map(|entry| mount(entry, document)));
         }
 
+        keep_other_keys(service, definition, document);
+
         for entry in definition.items_at("env_file") {
             self.apply_env_file(service, entry);
         }
@@ -321,6 +334,27 @@ impl<'a> Project<'a> {
         let value = value.map(|value| value.trim().to_owned()).or_else(|| self.variable(name));
         let value = value.unwrap_or_else(|| variables::placeholder(name));
         service.environment.insert(name.into(), Setting::stated(value, origin));
+    }
+}
+
+fn keep_other_keys(service: &mut Service, definition: &Tree, document: &Tree) {
+    for (key, value) in definition.entries() {
+        match key.as_str() {
+            "env_file" | "environment" | "extends" | "image" => {}
+            "ports" | "expose" => {
+                for port in value.items() {
+                    let name = port.text().map_or_else(|| port.canonical_text(), String::from);
+                    service.other_keys.insert(path::child(key, &name), port.clone());
+                }
+            }
+            "volumes" => {
+                for (source, target) in value.items().iter().filter_map(source_and_target) {
+                    let options = document.get("volumes").and_then(|volumes| volumes.get(source)?.get("driver_opts"));
+                    service.other_keys.extend(options.map(|tree| (path::child("driver_opts", target), tree.clone())));
+                }
+            }
+            _ => drop(service.other_keys.insert(path::child("", key), value.clone())),
+        }
     }
 }
 

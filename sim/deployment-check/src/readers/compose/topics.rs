@@ -7,10 +7,11 @@ use super::{
     project::{Service, words},
 };
 use crate::{
-    model::{Deployment, Gap, HiddenSetting, Origin, Setting, Settings, Topic},
+    model::{Declaration, Deployment, Gap, HiddenSetting, Origin, Setting, Settings, Topic, kind},
     readers::{
         Context, keys,
         refusal::CHECK_RUNNING,
+        unread,
         variables::{self, Syntax},
     },
 };
@@ -19,6 +20,7 @@ pub(super) fn add(service: &Service, context: &Context<'_>, deployment: &mut Dep
     let environment = service.variables();
     let lookup = |name: &str| environment.get(name).map(|variable| variable.value.clone());
     let image = service.image.as_ref().and_then(|image| Image::named(&image.value));
+    let known_topics = deployment.topics.len();
 
     if let Some(list) = environment.get("KAFKA_CREATE_TOPICS") {
         if image.is_none_or(|image| image == Image::Wurstmeister) {
@@ -42,14 +44,20 @@ pub(super) fn add(service: &Service, context: &Context<'_>, deployment: &mut Dep
     }
 
     add_of_connect(&environment, deployment);
+    let mut commands = Declaration::new(kind::TEXT, Some(&service.name), service.origin.clone());
     for script in service.scripts(context) {
         match script {
-            Ok(script) => add_scripted(&script, environment.clone(), deployment),
+            Ok(script) => add_scripted(&script, environment.clone(), deployment, &mut commands),
             Err(gap) if image.is_some() || gap.value.contains("topic") => {
                 deployment.gaps.push(Gap { hides: vec![HiddenSetting::Topics], ..gap });
             }
             Err(_) => {}
         }
+    }
+
+    deployment.declarations.extend(deployment.topics[known_topics..].iter().map(Declaration::of_topic));
+    if !commands.values.is_empty() {
+        deployment.declarations.push(commands);
     }
 }
 
@@ -85,8 +93,9 @@ fn add_of_connect(environment: &Settings, deployment: &mut Deployment) {
     }
 }
 
-/// Follows the statements of a script in their order. `known` has the variables with which it starts.
-fn add_scripted(script: &Setting, mut known: Settings, deployment: &mut Deployment) {
+/// Follows the statements of a script in their order. `known` has the variables with which it starts. The statements
+/// whose effect on the cluster is unknown are added to `commands`.
+fn add_scripted(script: &Setting, mut known: Settings, deployment: &mut Deployment, commands: &mut Declaration) {
     // The callers of a function decide what `${2:-3}` is.
     for position in 1..=9 {
         let name = position.to_string();
@@ -96,7 +105,12 @@ fn add_scripted(script: &Setting, mut known: Settings, deployment: &mut Deployme
 
     for statement in statements(&script.value) {
         let lookup = |name: &str| known.get(name).map(|variable| variable.value.clone());
-        add_created(&variables::expand(&statement, Syntax::Compose, &lookup), &script.origin, deployment);
+        let expanded = variables::expand(&statement, Syntax::Compose, &lookup);
+        let known_gaps = deployment.gaps.len();
+        add_created(&expanded, &script.origin, deployment);
+        if deployment.gaps.len() > known_gaps || unread::changes_cluster(&expanded) {
+            commands.add(format!("{:07}", commands.values.len()), expanded.trim(), &script.origin);
+        }
         let assigned = variables::assignments("", &statement, &lookup);
         known.extend(assigned);
     }
@@ -141,7 +155,7 @@ fn add_created(statement: &str, origin: &Origin, deployment: &mut Deployment) {
     let value_of = |wanted: &str| options.iter().find(|(option, _)| *option == wanted).map(|(_, value)| *value);
     for option in ["--add-config", "--config", "--delete-config"] {
         if value_of("--alter").is_some() && value_of(option).is_some_and(|value| !value.starts_with("SCRAM-")) {
-            deployment.gaps.push(computed(option, statement, origin, keys::hidden_in(statement)));
+            deployment.gaps.push(computed(option, origin, keys::hidden_in(statement)));
         }
     }
     let (Some(_), Some(name)) = (value_of("--create"), value_of("--topic")) else { return };
@@ -159,7 +173,7 @@ fn add_created(statement: &str, origin: &Origin, deployment: &mut Deployment) {
     let replicas = HiddenSetting::TopicReplicas(name.clone());
     let configs = HiddenSetting::TopicConfig { topic: name.clone(), key: None };
     if let Some(variable) = variable_with_options(&unquoted).filter(|_| value_of("--replication-factor").is_none()) {
-        deployment.gaps.push(computed(variable, statement, origin, vec![replicas.clone(), configs.clone()]));
+        deployment.gaps.push(computed(variable, origin, vec![replicas.clone(), configs.clone()]));
     }
 
     let mut topic = Topic { name, origin: origin.clone(), ..Topic::default() };
@@ -173,9 +187,9 @@ fn add_created(statement: &str, origin: &Origin, deployment: &mut Deployment) {
                 topic.config.insert(key.into(), Setting::stated(value.into(), origin.clone()));
             }
             ("--replication-factor" | "--replica-assignment", _) => {
-                deployment.gaps.push(computed(option, statement, origin, vec![replicas.clone()]));
+                deployment.gaps.push(computed(option, origin, vec![replicas.clone()]));
             }
-            ("--config", _) => deployment.gaps.push(computed(option, statement, origin, vec![configs.clone()])),
+            ("--config", _) => deployment.gaps.push(computed(option, origin, vec![configs.clone()])),
             _ => {}
         }
     }
@@ -191,7 +205,7 @@ fn variable_with_options(statement: &str) -> Option<&str> {
     Some(words[index])
 }
 
-fn computed(option: &str, statement: &str, origin: &Origin, hides: Vec<HiddenSetting>) -> Gap {
+fn computed(option: &str, origin: &Origin, hides: Vec<HiddenSetting>) -> Gap {
     Gap {
         id: "command".into(),
         value: option.into(),
@@ -199,6 +213,5 @@ fn computed(option: &str, statement: &str, origin: &Origin, hides: Vec<HiddenSet
         cause: format!("the effect of {option} in a script is unknown"),
         remedy: CHECK_RUNNING.into(),
         hides,
-        unread: [statement.trim().to_owned()].into(),
     }
 }

@@ -1,16 +1,15 @@
 //! Pure. Turns the properties under `spring.kafka` into those of Kafka's clients, as Spring Boot's `KafkaProperties` does.
 
-use super::{
-    IGNORED_KEYS,
-    profiles::{Environment, Property, relaxed},
-};
+use super::profiles::{Environment, Property, relaxed};
 use crate::{
-    model::{Client, ClientName, ClientRole, Gap, Setting, Settings},
-    readers::{Findings, keys, refusal::GIVE_CLIENT, shortened, variables},
+    model::{self, Client, ClientName, ClientRole, Declaration, Gap, PropertyOwner, Setting, Settings, path},
+    readers::{Findings, keys, refusal::GIVE_CLIENT, shortened, unread, variables},
 };
+use collections::SortedMap;
 use scenario::ScenarioError;
 
 const PREFIX: &str = "spring.kafka.";
+const LIBRARY: &str = "spring";
 
 /// How Spring Boot writes a value.
 #[derive(Clone, Copy)]
@@ -69,7 +68,8 @@ const FRAMEWORKS: [(&str, &str); 3] = [
     ("spring.kafka.retry.topic", "retry topics"),
 ];
 
-/// Returns the clients that have a section of their own, or both if neither has.
+/// Returns the clients that have a section of their own, or both if neither has. Adds the settings that concern Kafka to
+/// the application's `declaration`.
 ///
 /// # Errors
 /// A duration or a size is invalid.
@@ -77,14 +77,15 @@ pub(super) fn clients(
     name: &ClientName,
     environment: &Environment<'_>,
     findings: &mut Findings,
+    declaration: &mut Declaration,
 ) -> Result<Vec<Client>, ScenarioError> {
-    let mut binder = Binder { environment, bound: Vec::new() };
-    let Some(first) = binder.section("").first().copied() else { return Ok(Vec::new()) };
-
+    let mut binder = Binder { environment, bound: SortedMap::new() };
     let common = binder.bind("", &[])?;
     let producer = binder.bind("producer.", PRODUCER_FIELDS)?;
     let mut consumer = binder.bind("consumer.", CONSUMER_FIELDS)?;
     consumer.extend(binder.bind_listener()?);
+    binder.declare(name.profiles(), declaration);
+    let Some(first) = binder.section("").first().copied() else { return Ok(Vec::new()) };
     binder.report_rest(findings);
 
     let has_sections = !producer.is_empty() || !consumer.is_empty();
@@ -97,15 +98,15 @@ pub(super) fn clients(
         }
         let origin = own.values().map(|setting| &setting.origin).min().unwrap_or(&first.setting.origin).clone();
         let config = common.clone().into_iter().chain(own).collect();
-        clients.push(Client { name: name.clone(), role, library: Some("spring".into()), config, origin });
+        clients.push(Client { name: name.clone(), role, library: Some(LIBRARY.into()), config, origin });
     }
     Ok(clients)
 }
 
 struct Binder<'a> {
     environment: &'a Environment<'a>,
-    /// The keys that have been used.
-    bound: Vec<&'a str>,
+    /// The keys that have been used, each with the client's key that it sets.
+    bound: SortedMap<&'a str, String>,
 }
 
 impl<'a> Binder<'a> {
@@ -114,9 +115,14 @@ impl<'a> Binder<'a> {
         self.environment.properties.iter().filter(|(key, _)| key.starts_with(&start)).map(|(_, found)| found).collect()
     }
 
-    /// Returns `None` for an empty value.
-    fn take(&mut self, property: &'a Property, notation: Notation) -> Result<Option<Setting>, ScenarioError> {
-        self.bound.push(&property.key);
+    /// Returns the value for the client's `key`, or `None` if it is empty.
+    fn take(
+        &mut self,
+        property: &'a Property,
+        key: &str,
+        notation: Notation,
+    ) -> Result<Option<Setting>, ScenarioError> {
+        self.bound.insert(&property.key, key.into());
         let Some(text) = self.environment.value(&property.key).filter(|text| !text.is_empty()) else { return Ok(None) };
         let origin = &property.setting.origin;
         let invalid = |example: &str| origin.error(format!("{} is invalid: write {example}", property.key));
@@ -135,14 +141,14 @@ impl<'a> Binder<'a> {
         let mut settings = Settings::new();
         for (field, key, notation) in COMMON_FIELDS.iter().chain(fields) {
             if let Some(property) = self.environment.properties.get(&relaxed(&format!("{PREFIX}{section}{field}")))
-                && let Some(setting) = self.take(property, *notation)?
+                && let Some(setting) = self.take(property, key, *notation)?
             {
                 settings.insert((*key).into(), setting);
             }
         }
         for property in self.section(&format!("{section}properties.")) {
             if let Some((_, key)) = property.key.split_once(".properties.")
-                && let Some(setting) = self.take(property, Notation::Plain)?
+                && let Some(setting) = self.take(property, key, Notation::Plain)?
             {
                 settings.insert(key.into(), setting);
             }
@@ -159,7 +165,7 @@ impl<'a> Binder<'a> {
                 "listener.ack-time" | "listener.idle-between-polls" | "listener.poll-timeout" => Notation::Duration,
                 _ => Notation::Plain,
             };
-            if let Some(setting) = self.take(property, notation)? {
+            if let Some(setting) = self.take(property, &key, notation)? {
                 settings.insert(key, setting);
             }
         }
@@ -171,12 +177,10 @@ impl<'a> Binder<'a> {
     fn own_client_setting(&self) -> Option<Gap> {
         let properties = &self.environment.properties;
         let is_referenced = |key: &str| properties.values().any(|other| relaxed(&other.setting.value).contains(key));
-        let decisive = properties.iter().filter(|(key, property)| {
-            let is_unread = key.contains("kafka") && !self.bound.contains(&property.key.as_str());
+        let (_, property) = properties.iter().find(|(key, property)| {
+            let is_unread = key.contains("kafka") && !self.bound.contains_key(property.key.as_str());
             is_unread && self.is_decisive(key) && !is_referenced(key)
-        });
-        let decisive = Vec::from_iter(decisive.map(|(_, property)| property));
-        let property = decisive.first()?;
+        })?;
         Some(Gap {
             id: property.key.clone(),
             value: self.environment.value(&property.key).unwrap_or_default(),
@@ -184,17 +188,36 @@ impl<'a> Binder<'a> {
             cause: format!("only the application's code knows what {} does", property.key),
             remedy: GIVE_CLIENT.into(),
             hides: Vec::new(),
-            unread: [self.text_of(&decisive)].into(),
         })
     }
 
-    /// Returns a line for each property, with its value.
-    fn text_of(&self, properties: &[&Property]) -> String {
-        let mut text = String::new();
-        for property in properties {
-            text += &format!("{}={}\n", property.key, self.environment.value(&property.key).unwrap_or_default());
+    /// Declares the settings that concern Kafka. With `profiles`, those that are the same without any are left out.
+    fn declare(&self, profiles: &[String], declaration: &mut Declaration) {
+        let root =
+            if profiles.is_empty() { String::new() } else { path::child("", &format!("({})", profiles.join(","))) };
+        for (relaxed_key, property) in &self.environment.properties {
+            let is_of_framework =
+                ["spring.cloud.stream.", "mp.messaging."].iter().any(|start| relaxed_key.starts_with(start));
+            if !is_of_framework && !unread::is_about_kafka(relaxed_key) {
+                continue;
+            }
+
+            let below = |root: &str| {
+                kebab_case(&property.key).split('.').fold(root.to_owned(), |parent, key| path::child(&parent, key))
+            };
+            let value = self.environment.value(relaxed_key).unwrap_or_default();
+            if declaration.values.get(&below("")).is_some_and(|shared| shared.text == value) {
+                continue;
+            }
+            let setting = Setting::stated(value, property.setting.origin.clone());
+            match self.bound.get(property.key.as_str()) {
+                Some(key) => {
+                    let owner = PropertyOwner::Client(Some(LIBRARY.into()));
+                    declaration.add_property(below(&root), &setting, model::Property { owner, key: key.clone() });
+                }
+                None => declaration.add(below(&root), setting.value, &setting.origin),
+            }
         }
-        text
     }
 
     fn is_decisive(&self, key: &str) -> bool {
@@ -208,9 +231,7 @@ impl<'a> Binder<'a> {
     fn report_rest(&self, findings: &mut Findings) {
         findings.gaps.extend(self.own_client_setting());
         for (start, framework) in FRAMEWORKS {
-            let own = self.environment.properties.iter().filter(|(key, _)| key.starts_with(start));
-            let own = Vec::from_iter(own.map(|(_, property)| property));
-            if let Some(property) = own.first() {
+            if let Some((_, property)) = self.environment.properties.iter().find(|(key, _)| key.starts_with(start)) {
                 findings.gaps.push(Gap {
                     id: start.into(),
                     value: String::new(),
@@ -218,7 +239,6 @@ impl<'a> Binder<'a> {
                     cause: format!("the application uses {framework}, which gregor does not model"),
                     remedy: GIVE_CLIENT.into(),
                     hides: Vec::new(),
-                    unread: [self.text_of(&own)].into(),
                 });
             }
         }
@@ -226,7 +246,7 @@ impl<'a> Binder<'a> {
         let mut unknown = Vec::new();
         for property in self.section("") {
             let key = property.key.trim_start_matches(PREFIX);
-            let is_known = self.bound.contains(&property.key.as_str())
+            let is_known = self.bound.contains_key(property.key.as_str())
                 || INERT_SECTIONS.iter().any(|section| key.starts_with(section))
                 || FRAMEWORKS.iter().any(|(start, _)| property.key.starts_with(start));
             if !is_known {
@@ -234,9 +254,10 @@ impl<'a> Binder<'a> {
             }
         }
         if !unknown.is_empty() {
-            findings
-                .assumptions
-                .push(format!("{IGNORED_KEYS}: {}. Kafka's own keys belong under 'properties'.", shortened(&unknown)));
+            findings.assumptions.push(format!(
+                "Spring Boot ignores these keys of spring.kafka: {}. Kafka's own keys belong under 'properties'.",
+                shortened(&unknown)
+            ));
         }
     }
 }

@@ -199,7 +199,6 @@ impl SpringApplication {
                     cause: format!("the imported file {name} cannot be read"),
                     remedy: "put it beside the file that imports it".into(),
                     hides: Vec::new(),
-                    unread: SortedSet::new(),
                 });
             }
         }

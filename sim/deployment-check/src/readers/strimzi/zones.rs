@@ -8,7 +8,6 @@ use crate::{
     model::{Basis, Deployment, Gap, Origin, Setting},
     readers::{nodes::at_least_three_zones, tree::Tree},
 };
-use collections::SortedSet;
 
 const REQUIRED_NODES: &str = "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms";
 const REQUIRED_APART: &str = "affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution";
@@ -102,7 +101,6 @@ fn unspread_brokers(pools: &[Pool<'_>]) -> Option<Gap> {
         cause: "nothing keeps Kubernetes from running all brokers in one zone".into(),
         remedy: "add topologySpreadConstraints by zone to template.pod".into(),
         hides: Vec::new(),
-        unread: SortedSet::new(),
     })
 }
 

@@ -5,7 +5,7 @@
 
 use super::Resource;
 use crate::{
-    model::{Deployment, Gap, HiddenSetting, Node, Platform, Setting},
+    model::{Deployment, Gap, HiddenSetting, Node, Platform, PropertyOwner, Setting},
     readers::{
         nodes::{NODES_MAX, version_numbers, version_text},
         properties,
@@ -66,8 +66,20 @@ pub(super) fn cluster(
     }
 
     apply_configuration(cluster, configuration(cluster, resources, document), &mut deployment)?;
+    declare(cluster, &mut deployment);
     apply_defaults(values, zones.len(), &mut deployment);
     Ok(deployment)
+}
+
+/// Declares the cluster with the properties that it has so far, which are the stated ones.
+fn declare(cluster: &Resource<'_>, deployment: &mut Deployment) {
+    let mut declaration = cluster.declaration();
+    declaration.add_properties("server_properties", &deployment.config, &PropertyOwner::Server);
+    // Unless the properties are unknown, they show all that another revision changes.
+    if deployment.gaps.iter().all(|gap| !gap.hides.contains(&HiddenSetting::ServerProperties)) {
+        declaration.remove("configuration_info");
+    }
+    deployment.declarations.push(declaration);
 }
 
 /// Each subnet is in a zone of its own, and the number of brokers is a multiple of theirs.
@@ -143,10 +155,9 @@ fn apply_configuration(
     Ok(())
 }
 
-/// Returns the gap for the server properties of a cluster. They change only with the ARN or the revision that it names.
+/// Returns the gap for the server properties of a cluster.
 fn unknown_configuration(cluster: &Resource<'_>, id: &str, cause: String) -> Gap {
-    let reference = cluster.values.get("configuration_info").map(Tree::canonical_text);
-    Gap { unread: reference.into_iter().collect(), ..cluster.gap(id, cause, vec![HiddenSetting::ServerProperties]) }
+    cluster.gap(id, cause, vec![HiddenSetting::ServerProperties])
 }
 
 /// Returns the revision that a configuration gets if the plan creates it.
