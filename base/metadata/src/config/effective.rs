@@ -161,7 +161,7 @@ pub fn topic_candidates(layers: &ConfigLayers<'_>, key: &'static ConfigKey) -> V
     for source in BROKER_SOURCES {
         for &(synonym, broker_key) in &synonyms {
             let raw = layers.broker_config(source, broker_key);
-            let converted = raw.and_then(|raw| Some((raw, convert(raw, synonym.conversion)?)));
+            let converted = raw.and_then(|raw| Some((raw, convert(without_limit(key, raw), synonym.conversion)?)));
             if let Some((raw, value)) = converted.filter(|(_, value)| is_valid(value)) {
                 found.push(ConfigCandidate { name: broker_key.name, value, raw: raw.to_owned(), source });
             }
@@ -192,6 +192,12 @@ pub fn listener_value<T: ConfigValue>(layers: &ConfigLayers<'_>, listener: &str,
     let of_cluster = layers.dynamic(&ConfigResource::Broker(None), &name);
     let fixed = layers.properties.get(&name).map(|property| property.value.as_str());
     key.parse(of_broker.or(of_cluster).or(fixed)?)
+}
+
+/// A broker takes any negative retention time for no limit (`KafkaConfig.logRetentionTimeMillis`), and a topic only -1.
+fn without_limit<'a>(topic_key: &ConfigKey, raw: &'a str) -> &'a str {
+    let is_negative = parse_long(raw).is_some_and(|number| number < 0);
+    if topic_key.name == "retention.ms" && is_negative { "-1" } else { raw }
 }
 
 /// Converts a synonym's value to the unit of the topic key. Returns `None` if it is not a number or overflows.

@@ -78,3 +78,25 @@ fn stored_value_is_skipped_when_invalid() {
     let layers = ConfigLayers::for_topic(&image, &properties, "orders");
     assert_eq!(topic_value(&layers, topic_keys::RETENTION_MS), 604_800_000);
 }
+
+/// A value that does not apply leaves the default in force, which for retention deletes records.
+#[test]
+fn each_number_that_a_broker_accepts_applies_to_its_topics() {
+    let image = Image::default();
+    let mut ignored = Vec::new();
+    for key in keys::all(ConfigScope::Topic) {
+        for synonym in keys::synonyms(key.name) {
+            for value in ["-5", "-2", "-1", "0", "1", "1000", "2147483647"] {
+                let Ok(properties) = Properties::new().with(synonym.name, value) else { continue };
+                let found = topic_candidates(&ConfigLayers::for_topic(&image, &properties, "orders"), key);
+                if !found.iter().any(|found| found.name == synonym.name && found.source != ConfigSource::Default) {
+                    ignored.push(format!("{}={value}", synonym.name));
+                }
+            }
+        }
+    }
+    assert_eq!(ignored, [""; 0]);
+
+    let properties = node(&[("log.retention.hours", "-2")]);
+    assert_eq!(topic_value(&ConfigLayers::for_topic(&image, &properties, "orders"), topic_keys::RETENTION_MS), -1);
+}
