@@ -389,6 +389,7 @@ impl Raft {
                 let request: AppendEntriesRequest<RaftTypes> = decode(&body)?;
                 let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
                 self.voter.check_entries(&request.vote, ids).map_err(diverged)?;
+                self.log.sync_recovered_entries().await.map_err(|_| ErrorCode::BrokerNotAvailable)?;
                 let vote = request.vote;
                 let result = self.append_entries(request).await;
                 if let Ok(Ok(matched)) = &result {

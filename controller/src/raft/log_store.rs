@@ -32,7 +32,17 @@ use runtime::{
     task, time,
 };
 use segments::{ActiveSegment, SealedSegment, SegmentDirectory};
-use std::{collections::VecDeque, fmt::Debug, io, ops::RangeBounds, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    fmt::Debug,
+    io,
+    ops::RangeBounds,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 /// The maximum bytes of entries in one AppendEntries request, unless a single entry is larger.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -46,6 +56,8 @@ struct Shared {
     segment_bytes: u64,
     state: Lock<State>,
     backoff: Lock<ElectionBackoff>,
+    /// Whether the log has opened with entries that may not be durable.
+    has_unsynced_recovery: AtomicBool,
 }
 
 struct State {
@@ -114,11 +126,14 @@ impl LogStore {
     pub async fn open(disk: &Disk, path: &str, identity: &LogOwner, segment_bytes: u64) -> Result<Self, LogOpenError> {
         let directory = SegmentDirectory::create(disk, path).await?;
         let segments::RecoveredLog { contents, active, sealed } = directory.open(identity).await?;
-        report_synced(contents.last());
+        let has_unsynced_recovery = AtomicBool::new(active.has_stale_tail());
+        if !active.has_stale_tail() {
+            report_synced(contents.last());
+        }
         let state = State { contents, active, sealed, waiters: Vec::new(), syncing: false, failed: None };
         let state = Lock::new(LockRank::RaftLog, state);
         let backoff = Lock::new(LockRank::RaftLog, ElectionBackoff::default());
-        Ok(Self(Arc::new(Shared { directory, segment_bytes, state, backoff })))
+        Ok(Self(Arc::new(Shared { directory, segment_bytes, state, backoff, has_unsynced_recovery })))
     }
 
     /// Returns whether another thread holds the log's lock for some milliseconds, as a blocked write does.
@@ -214,6 +229,21 @@ impl LogStore {
     /// If this or an earlier write or sync failed.
     pub async fn flush(&self) -> io::Result<()> {
         self.write_durably(None).await
+    }
+
+    /// Makes the entries durable that the log could not write again when it opened on a full disk. openraft takes all
+    /// entries that it finds for durable, and would acknowledge them to a leader without a write.
+    ///
+    /// # Errors
+    /// If the disk is still full, or as [`Self::flush`].
+    pub async fn sync_recovered_entries(&self) -> io::Result<()> {
+        if !self.0.has_unsynced_recovery.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        self.0.state.lock().active.rewrite_stale_tail()?;
+        self.flush().await?;
+        self.0.has_unsynced_recovery.store(false, Ordering::Release);
+        Ok(())
     }
 
     /// Rolls a new segment if the active one is full. There are no concurrent writes, because openraft writes from one

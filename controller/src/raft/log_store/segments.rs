@@ -329,7 +329,16 @@ impl ActiveSegment {
         Ok(())
     }
 
-    fn rewrite_stale_tail(&mut self) -> io::Result<()> {
+    /// Returns whether the end of the segment may be only in the kernel's cache, where no fsync finds it.
+    pub fn has_stale_tail(&self) -> bool {
+        self.stale_tail.is_some()
+    }
+
+    /// Writes that end again, if it is still stale.
+    ///
+    /// # Errors
+    /// If a disk operation fails.
+    pub fn rewrite_stale_tail(&mut self) -> io::Result<()> {
         if let Some(tail) = &self.stale_tail {
             self.file.write_at(tail, self.written_bytes - tail.len() as u64)?;
         }

@@ -319,6 +319,28 @@ fn log_opens_on_full_disk_and_repeats_failed_sync_with_its_first_append() {
 }
 
 #[test]
+fn entries_of_failed_sync_are_not_confirmed_until_the_disk_has_room_for_them() {
+    run(1, || async {
+        let disk = disk::SimDisk::new(1);
+        let mut log = open(&disk).await.unwrap();
+        disk.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
+        assert!(append(&mut log, vec![entry(1, 0)]).await.is_err());
+        drop(log);
+
+        disk.set_faults(DiskFaults { no_space: true, ..DiskFaults::default() });
+        let log = open(&disk).await.unwrap();
+        assert!(log.sync_recovered_entries().await.is_err());
+        disk.set_faults(DiskFaults::default());
+        log.sync_recovered_entries().await.unwrap();
+        drop(log);
+
+        disk.power_loss();
+        let last = open(&disk).await.unwrap().get_log_state().await.unwrap().last_log_id;
+        assert_eq!(last, Some(log_id(1, 0)));
+    });
+}
+
+#[test]
 fn open_fails_when_synced_data_is_corrupt() {
     run(1, || async {
         for (key, file, position) in [(1, 0, 100), (2, 1, 300), (3, -1, 40)] {
