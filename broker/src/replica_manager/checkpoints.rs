@@ -229,6 +229,8 @@ impl ReplicaManager {
     /// Checkpoints the topic id, recovery point, log start offset and cleaner offset of every log in a log directory.
     pub(super) async fn write_recovery_points(&self, dir_index: usize) {
         self.checkpoint_topic_ids(dir_index).await;
+        // A stored recovery point removes the marker of a truncation, which until then corrects the cleaner's offset too.
+        self.checkpoint_cleaner_offsets(dir_index).await;
         let directory = &self.directories[dir_index];
         if directory.has_failed() {
             return;
@@ -250,7 +252,6 @@ impl ReplicaManager {
         self.fail_on_error(dir_index, written);
         drop(current);
         self.checkpoint_log_starts(dir_index).await;
-        self.checkpoint_cleaner_offsets(dir_index).await;
     }
 
     /// Checkpoints the non-zero log start offsets of a log directory, and returns the file's resulting contents. An

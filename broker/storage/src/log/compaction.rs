@@ -41,6 +41,8 @@ impl Log {
     pub fn set_first_dirty_offset(&mut self, checkpointed: Offset) {
         // The cleaner never reaches the active segment, so a higher offset is that of a log that this one has replaced.
         self.first_dirty_offset = if checkpointed <= self.active().base_offset { checkpointed } else { Offset::ZERO };
+        // The checkpoint may be older than the last truncation.
+        self.first_dirty_offset = self.first_dirty_offset.min(self.truncated_to.unwrap_or(checkpointed));
     }
 
     /// Returns what compaction has removed from this log, or from those that it has copied from.
