@@ -206,7 +206,9 @@ fn log_directories(list: Option<&str>) -> Result<Vec<PathBuf>, NodeError> {
 
 /// Clients see and name a log directory by its absolute path (KIP-113). Without a working directory, opening it fails anyway.
 fn absolute(path: &str) -> PathBuf {
-    std::path::absolute(path).unwrap_or_else(|_| path.into())
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.into());
+    // Java's paths have no slash at the end.
+    absolute.components().collect()
 }
 
 fn invalid(key: &str, reason: &str) -> NodeError {

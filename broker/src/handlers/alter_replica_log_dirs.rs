@@ -68,7 +68,7 @@ fn find_replica(services: &Services, topic: &str, partition: PartitionIndex) -> 
 fn start_move(services: &Services, topic: &str, partition: PartitionIndex, path: &str) -> Result<(), ErrorCode> {
     let to = services.partitions.move_target(path)?;
     let found = find_replica(services, topic, partition);
-    if found.is_err() {
+    if found.is_err() && protocol::topic_name::validate(topic).is_ok() {
         services.partitions.prefer_directory(topic, partition, to);
     }
     services.partitions.move_replica(found?, to)

@@ -39,6 +39,7 @@ use protocol::ids::{DirectoryId, Offset, PartitionIndex, TopicPartition};
 use runtime::disk::Stalled;
 use runtime::mutant;
 use runtime::{mark, rand, reachable, sometimes, task, time};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -46,6 +47,8 @@ use storage::{AppendError, Log, LogError, RecoveryMode, StrayKind, directory};
 
 /// The poll interval while the throttle is exceeded or the metadata does not show the new directory yet.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The most replicas that do not exist here, and for which a log directory is noted.
+const PREFERENCES_MAX: usize = 100_000;
 
 /// An ongoing move of a replica to another log directory. Dropping it cancels the move.
 pub(super) struct ReplicaMove {
@@ -133,7 +136,7 @@ impl ReplicaManager {
     /// `LOG_DIR_NOT_FOUND` for an unknown path, `KAFKA_STORAGE_ERROR` if the directory has failed,
     /// `INVALID_REPLICA_ASSIGNMENT` if it is cordoned.
     pub fn move_target(&self, path: &str) -> Result<usize, ErrorCode> {
-        let to = self.directories.iter().position(|directory| directory.disk.root() == path);
+        let to = self.directories.iter().position(|directory| Path::new(&directory.disk.root()) == Path::new(path));
         let to = to.ok_or(ErrorCode::LogDirNotFound)?;
         if self.directories[to].has_failed() {
             return Err(ErrorCode::KafkaStorageError);
@@ -145,8 +148,13 @@ impl ReplicaManager {
     }
 
     /// Notes the log directory in which to create a replica that this broker does not have. Its topic need not exist yet.
+    /// Only the creation removes a note, so those beyond `PREFERENCES_MAX` are ignored.
     pub fn prefer_directory(&self, topic: &str, partition: PartitionIndex, to: usize) {
-        self.moves.lock().preferred.insert((topic.into(), partition), to);
+        let mut moves = self.moves.lock();
+        let replica = (topic.into(), partition);
+        if moves.preferred.len() < PREFERENCES_MAX || moves.preferred.contains_key(&replica) {
+            moves.preferred.insert(replica, to);
+        }
     }
 
     /// Moves a replica to a [`Self::move_target`]. If the replica is already there, any ongoing move is cancelled.
