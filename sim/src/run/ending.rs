@@ -122,7 +122,7 @@ impl Runner {
                 || replicas.any(|replica| replica.lost_data)
         };
         let is_beyond_budget =
-            |ledger: &Ledger| self.scenario.budget() == Budget::Beyond || ledger.guarantees.has_operator_given_up();
+            |ledger: &Ledger| self.scenario.budget() == Budget::Beyond || !ledger.guarantees.given_up().is_empty();
         let has_operator =
             self.scenario.stress && is_beyond_budget(&self.cluster.ledger()) && has_lost_data(&self.cluster.ledger());
         self.recovery_time = self.await_recovery(if has_operator { OPERATOR_DELAY } else { Duration::ZERO }).await?;
@@ -518,7 +518,10 @@ impl Runner {
 
     /// Restarts a leader that cannot open its log with a corrected `partition.metadata`. Returns whether there was one.
     async fn correct_topic_id(&mut self) -> Result<bool, AbortReason> {
-        let Some(corrupt) = self.cluster.take_blocking_topic_id() else { return Ok(false) };
+        let is_beyond_budget = self.scenario.budget() == Budget::Beyond;
+        let given_up = self.cluster.ledger().guarantees.given_up().clone();
+        let is_for_operator = |tp| is_beyond_budget || given_up.contains(&tp);
+        let Some(corrupt) = self.cluster.take_blocking_topic_id(is_for_operator) else { return Ok(false) };
         let id = corrupt.broker.0;
         self.stop_node(id).await?;
         corrupt.correct();
@@ -535,6 +538,7 @@ impl Runner {
         // If an ISR member is running, the controller must elect it without help.
         let may_lead = |id: &BrokerId| ledger.replication().is_current(*id) && ledger.metadata.image.is_active(*id);
         let names: Vec<PartitionName> = (ledger.metadata.image.topics().flat_map(partitions_of))
+            .filter(|(tp, ..)| self.scenario.budget() == Budget::Beyond || ledger.guarantees.given_up().contains(tp))
             .filter(|(.., state)| state.leader.is_none() && !state.isr.iter().any(may_lead))
             .filter(|(.., state)| {
                 !is_repeated || state.replicas.iter().any(|id| !ledger.metadata.image.is_online(state, *id))

@@ -35,8 +35,12 @@ impl CorruptTopicId {
 
 impl SimCluster {
     /// Takes the corrupt file of one leader that cannot open its log off the operator's list.
-    pub(crate) fn take_blocking_topic_id(&mut self) -> Option<CorruptTopicId> {
-        let index = self.disks.corrupt_topic_ids.iter().position(|corrupt| self.blocks_leader(corrupt))?;
+    pub(crate) fn take_blocking_topic_id(
+        &mut self,
+        is_wanted: impl Fn(TopicPartition) -> bool,
+    ) -> Option<CorruptTopicId> {
+        let mut corrupt_ids = self.disks.corrupt_topic_ids.iter();
+        let index = corrupt_ids.position(|corrupt| is_wanted(corrupt.tp) && self.blocks_leader(corrupt))?;
         Some(self.disks.corrupt_topic_ids.remove(index))
     }
 

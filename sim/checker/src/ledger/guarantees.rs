@@ -24,7 +24,8 @@ pub struct Guarantees {
     /// The partitions for which an operator requested, or the configuration permits, an unclean election, until
     /// they are no longer exposed. Each has the time of the request.
     unclean_requests: SortedMap<TopicPartition, SimTime>,
-    has_operator_given_up: bool,
+    /// The partitions whose operator has lowered `min.insync.replicas` below what the faults until then required.
+    given_up: SortedSet<TopicPartition>,
 }
 
 impl Guarantees {
@@ -54,9 +55,9 @@ impl Guarantees {
         self.exposed.iter().any(|tp| image.partition(*tp).is_some_and(|state| state.leader.is_none()))
     }
 
-    /// Returns whether an operator has lowered `min.insync.replicas` below what the faults until then required.
-    pub fn has_operator_given_up(&self) -> bool {
-        self.has_operator_given_up
+    /// Returns the partitions whose operator has lowered `min.insync.replicas` below what the faults until then required.
+    pub fn given_up(&self) -> &SortedSet<TopicPartition> {
+        &self.given_up
     }
 
     /// Returns the names of the partitions that have lost their durability guarantee, and still exist.
@@ -73,7 +74,7 @@ impl Guarantees {
     /// Exposes a partition whose operator has lowered `min.insync.replicas` too far.
     pub(super) fn give_up(&mut self, tp: TopicPartition) {
         self.expose(tp);
-        self.has_operator_given_up = true;
+        self.given_up.insert(tp);
     }
 
     pub(super) fn end_exposure(&mut self, tp: TopicPartition) {
