@@ -26,12 +26,6 @@ pub(super) fn observed(scenario: &Scenario, causes: &Causes, ledger: &Ledger) ->
             situations.insert(Situation::RetryWithoutIdempotence);
         }
 
-        let is_below_minimum = |state: &Leadership| state.leader.is_some() && state.isr.len() < state.min_isr;
-        let has_weak_producer = image.topic(tp.topic_id).is_some_and(|topic| has_weak_acks(scenario, &topic.name));
-        if has_weak_producer && partition.leaderships.iter().any(is_below_minimum) {
-            situations.insert(Situation::WeakAcksBelowMinIsr);
-        }
-
         // With one replica, no version of Kafka has a choice of leader.
         if image.partition(*tp).is_none_or(|state| state.replicas.len() == 1) {
             continue;
@@ -40,6 +34,9 @@ pub(super) fn observed(scenario: &Scenario, causes: &Causes, ledger: &Ledger) ->
     }
     if !crashes_with_weak_acks(scenario, causes, ledger).is_empty() {
         situations.insert(Situation::LeaderCrashWithWeakAcks);
+    }
+    if below_min_isr_ms(scenario, causes, ledger) > 0 {
+        situations.insert(Situation::WeakAcksBelowMinIsr);
     }
     if causes.has_sequence_gap {
         situations.insert(Situation::SequenceGap);
@@ -77,6 +74,21 @@ pub(super) fn observed(scenario: &Scenario, causes: &Causes, ledger: &Ledger) ->
         situations.insert(Situation::SilentBootstrapAddress);
     }
     situations
+}
+
+/// Returns the value of [`scenario::open_question::RunFacts::below_min_isr_ms`].
+pub(super) fn below_min_isr_ms(scenario: &Scenario, causes: &Causes, ledger: &Ledger) -> u64 {
+    let mut longest = std::time::Duration::ZERO;
+    for (tp, partition) in &causes.partitions {
+        if !ledger.metadata.image.topic(tp.topic_id).is_some_and(|topic| has_weak_acks(scenario, &topic.name)) {
+            continue;
+        }
+        let ends = partition.leaderships.iter().skip(1).map(|next| next.at).chain([ledger.now]);
+        let spans = partition.leaderships.iter().zip(ends);
+        let below = spans.filter(|(state, _)| state.leader.is_some() && state.isr.len() < state.min_isr);
+        longest = longest.max(below.map(|(state, end)| end - state.at).sum());
+    }
+    longest.as_millis() as u64
 }
 
 /// Returns the value of [`scenario::open_question::RunFacts::topics_without_leader_crash`].

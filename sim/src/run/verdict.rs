@@ -204,6 +204,7 @@ impl Runner {
             faults: shared.causes.faults.values().map(|fault| fault.kind).collect(),
             observed: situations::observed(scenario, &shared.causes, ledger),
             topics_without_leader_crash: situations::topics_without_leader_crash(&shared.causes, ledger),
+            below_min_isr_ms: situations::below_min_isr_ms(scenario, &shared.causes, ledger),
             idle_steps: self.witnessed.iter().filter_map(|(step, reason)| Some((*step, (*reason)?))).collect(),
             trends: explainer.trends(&measured).questions(&self.disk_usage),
             is_on_kafka: false,

@@ -158,3 +158,12 @@ fn read_outage_below_min_isr_is_inconclusive_only_before_kafka_3_7() {
     assert!(outcome("3.7", "").failure.is_some());
     assert!(outcome("3.6", ", acknowledged = { min = 1000 }").failure.is_some());
 }
+
+#[test]
+fn short_time_below_min_isr_does_not_excuse_a_consumer_that_is_down() {
+    let rest = "timeline = [{ at = '1s', fault = 'restart', node = 2, duration = '2s' }, \
+                            { at = '1500ms', fault = 'restart', node = 3, duration = '2s' }, \
+                            { at = '5s', fault = 'client-kill', node = 'consumer 1', duration = '14s' }]\n\
+                expect.read_outage = '5s'";
+    assert!(run_on_kafka("kafka = '3.6'", "1", rest).failure.is_some());
+}

@@ -179,7 +179,14 @@ impl Scenario {
         for row in ALL {
             let Doubtful { id, when, outcomes } = row.treatment else { continue };
             let is_doubtful = |miss: &MissedExpectation| {
-                outcomes.contains(&miss.name) && miss.actual > miss.expected.max && miss.expected.max.is_some()
+                let Some((actual, max)) = miss.actual.zip(miss.expected.max) else { return false };
+                // Another fault may have delayed the readers, so the ISR must account for the excess.
+                let is_explained = if miss.name.is_time() {
+                    actual.saturating_sub(run.below_min_isr_ms) <= max
+                } else {
+                    run.outcomes.get(OutcomeName::ReadOutage) <= Some(2 * run.below_min_isr_ms)
+                };
+                outcomes.contains(&miss.name) && actual > max && is_explained
             };
             if missed.is_empty() || !missed.iter().all(is_doubtful) || !self.meets(when, run) {
                 continue;

@@ -24,6 +24,8 @@ pub struct RunFacts {
     pub observed: SortedSet<Situation>,
     /// The topics in which no partition with followers has had its leader crash, as far as the run shows that.
     pub topics_without_leader_crash: SortedSet<String>,
+    /// The longest time in all for which one partition had the situation [`Situation::WeakAcksBelowMinIsr`], in ms.
+    pub below_min_isr_ms: u64,
     /// The index of each step whose fault has touched nothing, with the words after "because".
     pub idle_steps: SortedMap<usize, &'static str>,
     /// The open questions about what was still growing when the run ended.
