@@ -142,6 +142,11 @@
       <artifactId>kafka-streams</artifactId>
       <version>${kafka}</version>
     </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-streams-scala_2.13</artifactId>
+      <version>${kafka}</version>
+    </dependency>
 
     <!-- The libraries of the tests, which a test jar does not declare -->
     <dependency>

@@ -26,6 +26,7 @@ public final class Patch {
 
         hollow("kafka.server.BrokerServer").writeFile(directory);
         hollow("kafka.server.ControllerServer").writeFile(directory);
+        allowSubclasses("org.apache.kafka.raft.KafkaRaftClient").writeFile(directory);
         reportFormatting().writeFile(directory);
         reportTeardown().writeFile(directory);
         disableUnreleasedVersions().writeFile(directory);
@@ -59,6 +60,13 @@ public final class Patch {
             }
         }
         return server;
+    }
+
+    /** An {@link Imitation} is a subclass. */
+    private static CtClass allowSubclasses(String name) throws Exception {
+        CtClass parent = CLASSES.get(name);
+        parent.setModifiers(Modifier.clear(parent.getModifiers(), Modifier.FINAL));
+        return parent;
     }
 
     private static CtClass reportFormatting() throws Exception {

@@ -15,6 +15,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Collectors;
 import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.metadata.bootstrap.BootstrapMetadata;
+import org.apache.kafka.metadata.properties.MetaProperties;
 import org.apache.kafka.raft.DynamicVoters;
 
 /** Turns the log directories that a fixture has formatted for Kafka into gregor's, with the same ids, voters and users. */
@@ -62,7 +63,9 @@ public final class Storage {
 
         for (Map.Entry<Path, String> kafka : kafkaFiles.entrySet()) {
             Path file = kafka.getKey();
-            String directoryId = kafka.getValue().lines().filter(line -> line.startsWith("directory.id=")).findFirst().orElseThrow();
+            // Kafka's nodes take their ids from the fixture's memory, where they can differ from those in the file.
+            MetaProperties intended = node.shared.metaPropsEnsemble().logDirProps().get(file.getParent().toString());
+            String directoryId = "directory.id=" + intended.directoryId().orElseThrow();
             String text = Files.exists(file) ? Files.readString(file) : kafka.getValue().replaceAll("(?m)^#.*\n", "");
             Files.writeString(file, text.replaceFirst("directory.id=.*", directoryId));
         }
