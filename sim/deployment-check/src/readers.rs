@@ -26,12 +26,13 @@ mod unread;
 mod variables;
 
 pub use detection::may_describe_deployment;
-pub(crate) use keys::{is_assignment, may_hold_secret, remove_secrets};
+pub(crate) use keys::{is_assignment, remove_secrets, without_secrets};
 pub(crate) use nodes::{ID_KEYS, ZOOKEEPER, version_numbers};
 pub(crate) use refusal::UNREAD_FILE;
 pub(crate) use strimzi::quantity;
 #[cfg(test)]
 pub(crate) use tree::variants::variants;
+pub(crate) use unread::has_topics_or_clients;
 pub(crate) use variables::unresolved;
 
 use crate::model::{Client, Declaration, Deployment, Gap, Origin, Platform, Settings, Topic};
@@ -45,6 +46,9 @@ use std::{
     path::{Path, PathBuf},
 };
 use terraform::Side;
+
+/// The start of the error for files among whose clusters the user must choose.
+pub(crate) const SEVERAL_CLUSTERS: &str = "the files have several clusters";
 
 /// A file and its text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -339,7 +343,7 @@ fn select_cluster(findings: &Findings, options: &ReadOptions) -> Result<Deployme
         ([], Some(_)) if has_topics => return Ok(Deployment::default()),
         ([], Some(name)) if names.is_empty() => format!("no file has a cluster '{name}': remove --cluster"),
         ([], Some(name)) => format!("no file has a cluster '{name}': choose among {names}"),
-        _ => format!("the files have several clusters ({names}): give --cluster the name or the file of one"),
+        _ => format!("{SEVERAL_CLUSTERS} ({names}): give --cluster the name or the file of one"),
     };
     Err(Origin::default().error(message))
 }

@@ -53,10 +53,13 @@ pub fn wrap(text: &str, indent: &str) -> String {
     lines_within(text, WIDTH - indent.len()).iter().map(|line| format!("{indent}{line}\n")).collect()
 }
 
-/// Splits text at spaces into at least one line. Only a line of one word is longer than `width`.
+/// Splits text at spaces into at least one line. Only a line of one word is longer than `width`. An option
+/// `--accept NAME REASON` at the end counts as one word, because the reader is to copy it.
 pub fn lines_within(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
-    for word in text.split_whitespace() {
+    let option_start = text.rfind("--accept ").filter(|_| text.ends_with(" REASON"));
+    let (prose, option) = text.split_at(option_start.unwrap_or(text.len()));
+    for word in prose.split_whitespace().chain(option_start.map(|_| option)) {
         let line = lines.last_mut().expect("there is a first line");
         if line.is_empty() {
             line.push_str(word);

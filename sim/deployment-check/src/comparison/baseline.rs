@@ -138,6 +138,10 @@ impl Baseline {
         });
         if let Err(error) = &baseline {
             let cause = revision.rename_copies(&error.to_string());
+            // Such a baseline is deployed, so the change has removed a cluster.
+            if cause.contains(crate::readers::SEVERAL_CLUSTERS) {
+                return Err(BatchError::Usage(format!("at {name}, {cause}")));
+            }
             notes.push(format!("There is no baseline, so every weakness counts: {cause}."));
         }
         Ok(baseline.ok())

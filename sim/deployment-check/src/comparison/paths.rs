@@ -13,7 +13,7 @@ use super::{acceptance, pairing::common_ending};
 use crate::{
     model::{Declaration, DeclaredValue, Deployment, Origin, Property, PropertyOwner, Settings, kind, path},
     plan::Layout,
-    readers::{UNREAD_FILE, is_assignment, may_hold_secret, remove_secrets, shortened},
+    readers::{UNREAD_FILE, is_assignment, remove_secrets, shortened, without_secrets},
 };
 use collections::{SortedMap, SortedSet};
 use scenario::open_question::{OpenQuestion, Waiver};
@@ -54,8 +54,9 @@ pub(super) struct ChangedPath {
     after: Option<String>,
     #[serde(skip)]
     property: Option<Property>,
+    /// The old and the new value without what may be a secret.
     #[serde(skip)]
-    may_be_secret: bool,
+    public: [Option<String>; 2],
 }
 
 fn serialize_path<S: serde::Serializer>(own: &str, serializer: S) -> Result<S::Ok, S::Error> {
@@ -158,10 +159,15 @@ fn question(alike: &[Vec<&ChangedPath>]) -> OpenQuestion {
     let question = OpenQuestion::new(id, cause, "review it yourself").at(&first.origin.file, first.origin.line);
 
     // Whoever has the hash of a secret can guess at it.
-    if leaves.iter().any(|leaf| leaf.may_be_secret) {
+    let is_secret = |leaf: &&ChangedPath| {
+        let has_text = leaf.before.iter().chain(&leaf.after).any(|text| !text.is_empty());
+        has_text && leaf.public.iter().flatten().all(String::is_empty)
+    };
+    if leaves.iter().all(is_secret) {
         return question;
     }
-    question.with_value(acceptance::hash(&(owners, values_of(leaves))))
+    let values = Vec::from_iter(leaves.iter().map(|leaf| (&leaf.path, &leaf.public[0], &leaf.public[1])));
+    question.with_value(acceptance::hash(&(owners, values)))
 }
 
 /// Returns the properties of a running cluster or of a saved one, which have no files. The rules judge all else.
@@ -268,22 +274,23 @@ impl<'a> DeclarationPair<'a> {
             }
 
             let key = path::shown(own.rsplit('/').next().unwrap_or(own));
-            let is_stray_line =
-                !own.contains(['/', '.']) && value.property.is_some() && !is_assignment(&key, &value.text);
-            let has_secret = |value: &DeclaredValue| may_hold_secret(&key, &value.text);
+            let is_property = value.property.is_some() || value.origin.file.ends_with(".properties");
+            let is_stray_line = !own.contains(['/', '.']) && is_property && !is_assignment(&key, &value.text);
+            let is_secret = is_stray_line || self.latest().kind == "Secret";
+            let public =
+                |value: &DeclaredValue| if is_secret { String::new() } else { without_secrets(&key, &value.text) };
+            let shown = if is_stray_line { "(hidden)" } else { own.as_str() };
             let root = path::prefixes(own).find(|prefix| self.lacks(prefix).contains(&true)).unwrap_or(own);
             changes.push(ChangedPath {
                 of: self.latest().to_string(),
-                path: if is_stray_line { "(hidden)".into() } else { own.clone() },
+                path: shown.into(),
                 origin: value.origin.clone(),
                 treatment: classes::treatment(self, own, layout),
-                root: root.into(),
+                root: if root == own { shown } else { root }.into(),
                 before: before.map(|value| value.text.clone()),
                 after: after.map(|value| value.text.clone()),
                 property: value.property.clone(),
-                may_be_secret: is_stray_line
-                    || self.latest().kind == "Secret"
-                    || before.into_iter().chain(after).any(has_secret),
+                public: [before.map(public), after.map(public)],
             });
         }
         changes
@@ -308,7 +315,7 @@ impl<'a> DeclarationPair<'a> {
             before: self.old.map(|_| text(removed)),
             after: self.new.map(|_| text(added)),
             property: None,
-            may_be_secret: removed.iter().chain(added).any(|line| may_hold_secret("", &line.text)),
+            public: [removed, added].map(|lines| Some(without_secrets("", &text(lines)))),
         })
     }
 }

@@ -36,14 +36,24 @@ impl ProjectChecks {
         };
 
         let clusters = project.clusters();
+        let mut unchecked = Vec::from_iter(files.iter().filter(|file| readers::has_topics_or_clients(file)));
         for cluster in &clusters {
             match project.arguments_for(cluster, &clusters) {
-                Ok(arguments) => checks.arguments.push(arguments),
+                Ok((place, arguments)) => {
+                    unchecked.retain(|file| !Path::new(&file.path).starts_with(place));
+                    checks.arguments.push(arguments);
+                }
                 Err(why) => checks.obstacles.push(format!("The cluster in {} is not checked: {why}.", cluster.file)),
             }
         }
         if clusters.is_empty() {
             checks.obstacles.push(format!("No deployment is checked: {obstacle}."));
+        } else if !unchecked.is_empty() {
+            let names = Vec::from_iter(unchecked.iter().map(|file| project.shown(Path::new(&file.path))));
+            let names = readers::shortened(&names);
+            checks
+                .obstacles
+                .push(format!("No check has the topics or clients in {names}: add them to their cluster's."));
         }
         checks
     }
@@ -77,9 +87,11 @@ impl Project<'_> {
         clusters
     }
 
+    /// Returns the file or directory to check, and the arguments that name it.
+    ///
     /// Takes the widest directory that can be read, because the topics and the applications are often beside the
     /// cluster's. It must have no other cluster of the same name, whose topics would be taken for this one's.
-    fn arguments_for(&self, cluster: &ClusterPlace, all: &[ClusterPlace]) -> Result<String, String> {
+    fn arguments_for<'c>(&self, cluster: &'c ClusterPlace, all: &[ClusterPlace]) -> Result<(&'c Path, String), String> {
         let file = Path::new(&cluster.file);
         let mut places = Vec::from_iter(file.ancestors().filter(|place| place.starts_with(self.root)));
         places.reverse();
@@ -101,7 +113,7 @@ impl Project<'_> {
             match self.try_check(place, selection.clone()) {
                 Ok(()) => {
                     let option = selection.map(|name| format!(" --cluster {}", quoted(&name))).unwrap_or_default();
-                    return Ok(format!("{}{option}", quoted(&self.shown(place))));
+                    return Ok((place, format!("{}{option}", quoted(&self.shown(place)))));
                 }
                 Err(why) => obstacle = why,
             }
@@ -149,6 +161,16 @@ mod tests {
     fn environments_with_the_same_name_are_kept_apart() {
         let found = checks(&[("k8s/dev/kafka.yaml", STRIMZI), ("k8s/prod/kafka.yaml", STRIMZI)]);
         assert_eq!(found.arguments, ["k8s/dev", "k8s/prod"]);
+    }
+
+    #[test]
+    fn topics_that_no_check_has_are_named() {
+        let topic = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaTopic\nmetadata: { name: a }";
+        let found = checks(&[("dev/kafka.yaml", STRIMZI), ("prod/kafka.yaml", STRIMZI), ("topics/a.yaml", topic)]);
+        assert_eq!(
+            found.obstacles,
+            ["No check has the topics or clients in topics/a.yaml: add them to their cluster's."]
+        );
     }
 
     #[test]

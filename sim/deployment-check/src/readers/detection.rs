@@ -13,7 +13,7 @@ const TREE_EXTENSIONS: [&str; 4] = ["yaml", "yml", "json", "tfstate"];
 /// Returns whether a file of this name in a directory may describe a part of a deployment.
 pub fn may_describe_deployment(path: &str) -> bool {
     let extension = extension(path);
-    TREE_EXTENSIONS.contains(&extension) || ["properties", "tf", "j2", "sh"].contains(&extension)
+    TREE_EXTENSIONS.contains(&extension) || ["properties", "tf", "tfvars", "j2", "sh"].contains(&extension)
 }
 
 pub(super) fn extension(path: &str) -> &str {

@@ -179,15 +179,28 @@ fn may_be_secret(key: &str, value: &str) -> bool {
     has_login(value) || !(is_amount || is_known(key))
 }
 
-/// Returns whether a value may be a credential or have one in it. `key` is the last key of its path, in any spelling.
-pub(crate) fn may_hold_secret(key: &str, value: &str) -> bool {
+/// Returns the words of a value that are no credentials. `key` is the last key of its path, in any spelling.
+pub(crate) fn without_secrets(key: &str, value: &str) -> String {
     let key = key.to_lowercase().replace(['_', '-'], ".");
     let is_number = value.parse::<i64>().is_ok();
     if matches!(value, "true" | "false" | "") || (is_number && has_word(&key, &AMOUNT_WORDS)) {
-        return false;
+        return value.into();
     }
-    let is_key = key.ends_with(".key") || key.ends_with("apikey");
-    is_key || has_word(&key, &SECRET_WORDS) || has_word(value, &CREDENTIAL_WORDS) || has_login(value)
+    if key.ends_with(".key") || key.ends_with("apikey") || has_word(&key, &SECRET_WORDS) {
+        return String::new();
+    }
+
+    // A script or a patch is mostly harmless text. A credential is in a word that names it, or follows that word.
+    let mut kept = Vec::new();
+    let mut follows_name = false;
+    for word in value.split_whitespace() {
+        let has_name = has_word(word, &CREDENTIAL_WORDS);
+        if !has_name && !follows_name && !has_login(word) {
+            kept.push(word);
+        }
+        follows_name = has_name || (follows_name && word == "=");
+    }
+    kept.join(" ")
 }
 
 /// Recognizes an address such as `https://user:password@host`.

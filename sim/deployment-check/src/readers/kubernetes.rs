@@ -3,7 +3,7 @@
 use super::{
     Context, FileRole, InputFile, compose, directory, file_name,
     tree::{self, Tree},
-    unread::{self, is_about_kafka, is_kafka_setting, only_observes},
+    unread::{self, is_about_kafka, is_kafka_setting, only_describes, only_observes},
 };
 use crate::model::{Acl, Declaration, Origin, kind, path};
 use std::path::Path;
@@ -69,15 +69,25 @@ pub(super) fn declarations(resource: &Tree) -> Vec<Declaration> {
         vec![workload(resource, pod)]
     } else if kind == "ConfigMap" {
         config_map(resource)
+    } else if only_describes(name) {
+        Vec::new()
     } else {
         let mut declaration = whole(resource);
         let restricts_kafka = RESTRICTING_KINDS.contains(&kind) && is_about_kafka(&resource.canonical_text());
-        if !restricts_kafka && !is_about_kafka(name) {
+        if !restricts_kafka && !is_about_kafka(name) && !has_chart_of_kafka(&declaration) {
             let is_own = |path: &str| !path.starts_with("metadata/");
             declaration.values.retain(|path, value| is_own(path) && is_kafka_setting(path, &value.text));
         }
         Vec::from_iter((!declaration.values.is_empty()).then_some(declaration))
     }
+}
+
+/// Recognizes a `HelmRelease` of Flux or an `Application` of Argo CD that deploys Kafka.
+fn has_chart_of_kafka(declaration: &Declaration) -> bool {
+    declaration.values.iter().any(|(path, value)| {
+        let names_chart = ["/chart", "/chartRef/name", "/source/path"].iter().any(|ending| path.ends_with(ending));
+        names_chart && is_about_kafka(&value.text) && !only_observes(&value.text)
+    })
 }
 
 fn user(resource: &Tree) -> Declaration {
@@ -128,11 +138,15 @@ fn workload(resource: &Tree, pod: &Tree) -> Declaration {
 
         let mut words = [container.texts_at("command"), container.texts_at("args")].concat();
         let script = words.join(" ");
-        if !unread::changes_cluster(&script) && !script.contains("--create") {
+        let name = container.text_at("name").unwrap_or_default();
+        if unread::changes_cluster(&script) {
+            declaration.add(path::child("script", name), script, &container.origin());
+            continue;
+        }
+        if !script.contains("--create") {
             words.retain(|word| word.split_once('=').is_some_and(|(name, value)| is_kafka_setting(name, value)));
         }
         if !words.is_empty() {
-            let name = container.text_at("name").unwrap_or_default();
             declaration.add(path::child("command", name), words.join(" "), &container.origin());
         }
     }
@@ -147,12 +161,15 @@ fn config_map(resource: &Tree) -> Vec<Declaration> {
     for (key, value) in resource.get("data").into_iter().flat_map(Tree::entries) {
         let text = value.text().unwrap_or_default();
         if !text.trim().contains('\n') {
-            if is_kafka_setting(key, text) || is_about_kafka(&name) {
+            if is_kafka_setting(key, text) || (is_about_kafka(&name) && !only_describes(&name)) {
                 variables.add(path::child("environment", key), text, &value.origin());
             }
             continue;
         }
 
+        if only_describes(&name) && !unread::has_acks(text) {
+            continue;
+        }
         let file = InputFile { path: key.clone(), text: text.into(), role: FileRole::Found };
         for mut declaration in unread::of_file(&file, &[]) {
             declaration.name = Some(format!("{name}/{key}"));
@@ -193,8 +210,13 @@ pub(super) fn kustomization(file: &InputFile, known: &[Declaration], context: &C
     let deploys_kafka = !declaration.values.is_empty();
     for (key, value) in document.entries().filter(|(key, _)| !LISTING_KEYS.contains(&key.as_str())) {
         if SELECTIVE_KEYS.contains(&key.as_str()) {
-            let texts = value.items().iter().map(|item| with_files(item, file, context));
-            let texts = Vec::from_iter(texts.filter(|text| is_about_kafka(text)));
+            let mut texts = Vec::new();
+            for item in value.items() {
+                let text = with_files(item, file, context);
+                if is_about_kafka(&text) || (deploys_kafka && selects_any_kind(item)) {
+                    texts.push(text);
+                }
+            }
             if !texts.is_empty() {
                 declaration.add(key.clone(), texts.join("\n"), &value.origin());
             }
@@ -203,6 +225,12 @@ pub(super) fn kustomization(file: &InputFile, known: &[Declaration], context: &C
         }
     }
     Some(declaration)
+}
+
+/// Returns whether a patch or a replacement selects its targets by their names or labels alone.
+fn selects_any_kind(item: &Tree) -> bool {
+    let of_replacement = item.items_at("targets").iter().filter_map(|target| target.get("select"));
+    of_replacement.chain(item.get("target")).any(|selector| selector.get("kind").is_none())
 }
 
 /// Returns an item of a kustomization as text, with the files that it names. A patch need not mention its target.

@@ -198,10 +198,11 @@ pub(super) fn of_syntax(file: &InputFile, error: ScenarioError) -> Refusal {
 pub(super) fn of_kubernetes(file: &InputFile, resources: &[&Tree]) -> Refusal {
     let mut brokers_first = resources.to_vec();
     brokers_first.sort_by_key(|resource| (!has_broker_image(resource), resource.text_at("kind") == Some("Deployment")));
+    let has_cluster = configures_cluster(file);
     for resource in brokers_first {
         let kind = resource.text_at("kind").unwrap_or_default();
         let api = resource.text_at("apiVersion").unwrap_or_default();
-        let may_run_brokers = has_broker_image(resource) || configures_cluster(file);
+        let may_run_brokers = has_broker_image(resource) || has_cluster;
 
         let reason = match kind {
             "StatefulSet" | "Deployment" if may_run_brokers => {

@@ -1,6 +1,7 @@
 //! Pure. Reads Amazon MSK clusters and `kafka_topic` resources from the JSON of a Terraform plan or state.
 
 mod msk;
+pub(super) mod source;
 
 use super::{
     Findings, FoundCluster, FoundTopic, InputFile,

@@ -238,7 +238,7 @@ fn saved_deployment_reads_back_and_has_no_secrets() {
     let deployment = named(&[("k.yaml", STRIMZI), ("s.yml", SPRING), ("p", login)]).unwrap().deployment;
     let json = deployment.to_json();
     assert!(!json.contains("hunter2") && !json.contains("7391"), "{json}");
-    assert_eq!(one("saved.json", &json), deployment);
+    assert_eq!(one("saved.json", &json), Deployment { declarations: Vec::new(), ..deployment });
 }
 
 #[test]

@@ -5,44 +5,62 @@
 
 use super::{
     InputFile, detection, directory, file_name, keys, kubernetes, properties, refusal, spring,
+    terraform::source,
     tree::{self, Tree},
 };
 use crate::model::{Declaration, Origin, kind, path};
 
-/// The words in the names of programs and files that only watch Kafka, or that describe an API or a build.
-const OBSERVER_WORDS: [&str; 25] = [
-    "-ui",
-    "_ui",
+/// The programs that only watch Kafka, without their punctuation.
+const OBSERVERS: [&str; 17] = [
     "akhq",
-    "alert",
-    "asyncapi",
     "burrow",
-    "composer.",
-    "console",
-    "control-center",
-    "dashboard",
-    "exporter",
+    "cmak",
+    "conduktor",
+    "controlcenter",
     "grafana",
-    "jmx",
+    "jmxexporter",
     "kafdrop",
+    "kafkaexporter",
+    "kafkamanager",
     "kafkaui",
     "kowl",
-    "lock.",
+    "lagexporter",
+    "prometheus",
+    "redpandaconsole",
+    "redpandadataconsole",
+    "topicsui",
+];
+/// The whole words in the name of a file or a resource that describes monitoring, an API or a build.
+const DESCRIBING_WORDS: [&str; 21] = [
+    "alert",
+    "alerts",
+    "asyncapi",
+    "composer",
+    "dashboard",
+    "dashboards",
+    "dependabot",
+    "exporter",
+    "gradle",
+    "jmx",
+    "lock",
     "log4j",
-    "manager",
+    "log4j2",
     "metrics",
     "mkdocs",
     "openapi",
     "otel",
-    "package.json",
-    "prometheus",
+    "package",
+    "renovate",
+    "swagger",
+    "ui",
 ];
 /// The words in the name of a variable or a key that seems to configure a client, without their punctuation.
-const CLIENT_WORDS: [&str; 9] = [
+const CLIENT_WORDS: [&str; 10] = [
     "ackmode",
     "autocommit",
     "bootstrapserver",
     "consumergroup",
+    "groupid",
     "idempotence",
     "isolationlevel",
     "maxpoll",
@@ -72,17 +90,28 @@ pub(super) fn is_about_kafka(text: &str) -> bool {
     has_word(text, &["kafka", "strimzi", "aws_msk", "aws::msk"])
 }
 
-/// Returns whether a program or a file of this name changes nothing that the clients of Kafka depend on.
+/// Returns whether a program of this name changes nothing that the clients of Kafka depend on.
 pub(super) fn only_observes(name: &str) -> bool {
-    has_word(name, &OBSERVER_WORDS)
+    has_word(&keys::letters(name), &OBSERVERS)
+}
+
+/// Returns the same for a file or a resource. The words that mark one, such as `metrics`, also occur in an application's name.
+pub(super) fn only_describes(name: &str) -> bool {
+    let name = name.to_lowercase();
+    let mut words = name.split(|symbol: char| !symbol.is_alphanumeric());
+    only_observes(&name) || name.ends_with(".schema.json") || words.any(|word| DESCRIBING_WORDS.contains(&word))
 }
 
 /// Returns whether a variable or a key seems to concern Kafka or a client of it.
 pub(super) fn is_kafka_setting(name: &str, value: &str) -> bool {
     let is_of_platform = ["CONNECT_", "KSQL_"].iter().any(|start| name.starts_with(start));
-    let has_acks = name.to_lowercase().split(['.', '_', '-', '/']).any(|word| word == "acks");
-    let is_of_client = has_acks || has_word(&keys::letters(name), &CLIENT_WORDS);
+    let is_of_client = has_acks(name) || has_word(&keys::letters(name), &CLIENT_WORDS);
     is_of_platform || is_of_client || is_about_kafka(name) || is_about_kafka(value)
+}
+
+/// Returns whether a text has the key `acks`.
+pub(super) fn has_acks(text: &str) -> bool {
+    text.split(|symbol: char| !symbol.is_alphanumeric()).any(|word| word.eq_ignore_ascii_case("acks"))
 }
 
 /// Returns whether a script changes a cluster with one of Kafka's tools, other than by creating a topic.
@@ -91,11 +120,26 @@ pub(super) fn changes_cluster(script: &str) -> bool {
     CHANGING_TOOLS.iter().any(|(tool, options)| script.contains(tool) && has_any(options))
 }
 
+/// Returns whether a file seems to have topics, or the settings of a Spring application's clients.
+pub(crate) fn has_topics_or_clients(file: &InputFile) -> bool {
+    let is_of_spring = file_name(&file.path).starts_with("application") && is_about_kafka(&file.text);
+    is_of_spring || refusal::declares_topics(file)
+}
+
 /// Returns the declarations of the files, except for the kustomizations.
 pub(super) fn declarations(files: &[&InputFile]) -> Vec<Declaration> {
     let templates = Vec::from_iter(files.iter().copied().filter(|file| is_template_of_kafka(file)));
-    let others = files.iter().filter(|file| !kubernetes::is_kustomization(file));
-    others.flat_map(|file| of_file(file, &templates)).collect()
+    let variables = source::names_in_use(files);
+    let mut declarations = Vec::new();
+    for file in files {
+        if source::is_source(file) {
+            let lines = source::lines_of_kafka(file, &variables);
+            declarations.extend((!lines.is_empty()).then(|| of_some_lines(file, lines)));
+        } else if !kubernetes::is_kustomization(file) {
+            declarations.extend(of_file(file, &templates));
+        }
+    }
+    declarations
 }
 
 fn is_template_of_kafka(file: &InputFile) -> bool {
@@ -123,7 +167,8 @@ pub(super) fn of_file(file: &InputFile, templates: &[&InputFile]) -> Vec<Declara
             return resources.into_iter().flat_map(kubernetes::declarations).collect();
         }
     }
-    if only_observes(name) {
+    // A file named after an application can have such a word too, as in `metrics-ingest.yml`.
+    if only_observes(name) || (only_describes(name) && !has_acks(&file.text)) {
         return Vec::new();
     }
 
@@ -153,8 +198,12 @@ fn shapes_deployment(file: &InputFile) -> bool {
 }
 
 fn of_lines(file: &InputFile) -> Declaration {
+    of_some_lines(file, refusal::significant_lines(file).collect())
+}
+
+fn of_some_lines(file: &InputFile, lines: Vec<(usize, &str)>) -> Declaration {
     let mut declaration = Declaration::new(kind::TEXT, Some(file_name(&file.path)), Origin::of_file(&file.path));
-    for (index, (line, text)) in refusal::significant_lines(file).enumerate() {
+    for (index, (line, text)) in lines.into_iter().enumerate() {
         declaration.add(format!("{index:07}"), text, &Origin::at(&file.path, line));
     }
     declaration

@@ -22,14 +22,17 @@ pub(super) fn changes(old: &[Declaration], new: &[Declaration], layout: &Layout)
 
     let mut changes = Vec::new();
     for (declaration, acl) in before.iter().filter(|(_, acl)| !has(&after, acl)) {
-        changes
-            .push(ChangedPath { before: Some(acl.principal.clone()), ..change(declaration, acl, Treatment::Unjudged) });
+        let is_widened = after.iter().any(|(_, later)| allows_all_of(later, acl));
+        let treatment = if is_widened { Treatment::Harmless(FURTHER_RIGHTS) } else { Treatment::Unjudged };
+        let before = Some(acl.principal.clone());
+        changes.push(ChangedPath { public: [before.clone(), None], before, ..change(declaration, acl, treatment) });
     }
     for (declaration, acl) in after.iter().filter(|(_, acl)| !has(&before, acl)) {
         let is_first = !before.iter().any(|(_, earlier)| covers(earlier, acl));
         let is_harmless = acl.is_allow && !(is_first && may_be_open(declaration, layout));
         let treatment = if is_harmless { Treatment::Harmless(FURTHER_RIGHTS) } else { Treatment::Unjudged };
-        changes.push(ChangedPath { after: Some(acl.principal.clone()), ..change(declaration, acl, treatment) });
+        let after = Some(acl.principal.clone());
+        changes.push(ChangedPath { public: [None, after.clone()], after, ..change(declaration, acl, treatment) });
     }
     changes
 }
@@ -47,6 +50,13 @@ fn covers(wider: &Acl, narrower: &Acl) -> bool {
         (true, start) => narrower.resource_name.starts_with(start),
     };
     wider.resource_type == narrower.resource_type && has_names
+}
+
+/// Returns whether one ACL gives its principal every right that another gives it.
+fn allows_all_of(wider: &Acl, narrower: &Acl) -> bool {
+    let has_operation = wider.operation == "all" || wider.operation == narrower.operation;
+    let allow_same_user = wider.is_allow && narrower.is_allow && wider.principal == narrower.principal;
+    allow_same_user && has_operation && covers(wider, narrower)
 }
 
 /// Returns whether the cluster may let everyone use a resource that has no ACL.
@@ -73,6 +83,6 @@ fn change(declaration: &Declaration, acl: &Acl, treatment: Treatment) -> Changed
         before: None,
         after: None,
         property: None,
-        may_be_secret: false,
+        public: [None, None],
     }
 }

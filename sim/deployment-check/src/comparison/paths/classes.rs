@@ -80,7 +80,11 @@ impl Condition {
             Self::Removed => is_absent,
             Self::Edited => texts.is_some(),
             Self::Raised => amounts.is_some_and(|(before, after)| after >= before),
-            Self::NotHalved => amounts.is_none_or(|(before, after)| 2.0 * after >= before),
+            Self::NotHalved => match (before, after) {
+                (_, None) => true,
+                (None, Some(after)) => amount(&after.text) != Some(0.0),
+                (Some(_), Some(_)) => amounts.is_some_and(|(before, after)| 2.0 * after >= before),
+            },
             Self::Newer => texts.is_some_and(|(before, after)| is_newer(before, after)),
             Self::Extended => {
                 texts.is_some_and(|(before, after)| items(before).all(|item| items(after).any(|own| own == item)))
@@ -89,8 +93,12 @@ impl Condition {
     }
 }
 
-/// Parses a number or a quantity of Kubernetes, in which `m` is a thousandth. A negative one sets no limit.
+/// Parses a number, the heap in the options of a JVM, or a quantity of Kubernetes, in which `m` is a thousandth. A
+/// negative one sets no limit.
 fn amount(text: &str) -> Option<f64> {
+    if let Some(heap) = text.split(' ').find_map(|option| option.strip_prefix("-Xmx")) {
+        return quantity(heap);
+    }
     let amount = match text.strip_suffix('m') {
         Some(thousandths) => thousandths.parse::<f64>().ok()? / 1_000.0,
         None => quantity(text)?,
@@ -98,11 +106,11 @@ fn amount(text: &str) -> Option<f64> {
     Some(if amount < 0.0 { f64::INFINITY } else { amount })
 }
 
-/// Returns whether a version is known to be no older than another.
+/// Returns whether a version is known to be newer than another. A variant such as `3.7.x.kraft` is not.
 fn is_newer(before: &str, after: &str) -> bool {
     // The tags of wurstmeister's image start with the version of Scala.
     let numbers = |text: &str| Vec::from_iter(text.split('-').map(version_numbers).filter(|part| !part.is_empty()));
-    !numbers(before).is_empty() && numbers(after) >= numbers(before)
+    !numbers(before).is_empty() && numbers(after) > numbers(before)
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {
@@ -125,7 +133,26 @@ pub(super) fn treatment(pair: DeclarationPair<'_>, own: &str, layout: &Layout) -
 
     // No rule or run has the value of an unknown variable.
     let is_unknown = after.is_some_and(|after| unresolved(&after.text).is_some());
-    if treatment == Treatment::Judged && is_unknown { Treatment::Unjudged } else { treatment }
+    let is_unseen = treatment == Treatment::Judged && is_unknown;
+    let is_exception = advertises_unknown_listener(pair, own) || skips_step_of_upgrade(pair, own);
+    if is_unseen || is_exception { Treatment::Unjudged } else { treatment }
+}
+
+/// The brokers that still run the old version do not understand the new protocol, and there is no way back.
+fn skips_step_of_upgrade(pair: DeclarationPair<'_>, own: &str) -> bool {
+    let is_edited = |path: &str| matches!(pair.values_at(path), [Some(old), Some(new)] if old.text != new.text);
+    own.ends_with("inter.broker.protocol.version") && ["spec/kafka/version", "version"].into_iter().any(is_edited)
+}
+
+/// A broker does not start with such an address.
+fn advertises_unknown_listener(pair: DeclarationPair<'_>, own: &str) -> bool {
+    let Some(table) = own.strip_suffix("advertised.listeners") else { return false };
+    let names_at = |path: &str| {
+        let list = &pair.values_at(path)[1]?.text;
+        Some(Vec::from_iter(items(list).filter_map(|listener| listener.split(':').next())))
+    };
+    let both = names_at(own).zip(names_at(&format!("{table}listeners")));
+    both.is_some_and(|(advertised, bound)| advertised.iter().any(|name| !bound.contains(name)))
 }
 
 impl Class {

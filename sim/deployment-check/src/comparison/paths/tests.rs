@@ -90,7 +90,46 @@ fn each_leaf_of_the_fixtures_is_judged_harmless_or_an_open_question() {
 }
 
 /// The parts of the fixtures that deploy nothing of Kafka's, or whose edit leaves its meaning as it is.
-const NOT_OF_KAFKA: [&str; 0] = [];
+const NOT_OF_KAFKA: &[&str] = &[
+    "/services/viewer/",
+    "application.yml edit /0/server/",
+    "application.yml remove /0/server/",
+    "/spring/datasource/",
+    // A variant has a copy of the anchor in each service, and those are edited.
+    "/x-node/",
+    // A volume without options.
+    "/0/volumes/",
+    // Of a Terraform plan, the values in `planned_values` count. The rest says how they come about.
+    "/0/~1~1/",
+    "/0/configuration/",
+    "/0/format_version",
+    "/0/resource_changes/",
+    "/resources/0/address",
+    "/resources/1/address",
+    "/resources/0/mode",
+    "/resources/1/mode",
+    "/resources/0/name",
+    "/resources/1/name",
+    "/provider_name",
+    "/resources/0/values/name",
+    "/values/configuration_info/0",
+];
+
+#[test]
+fn compose_asks_about_what_takes_its_data_or_its_start_from_a_node() {
+    assert_asks(
+        "compose.yaml",
+        COMPOSE,
+        &[
+            ("west: {} }", "west: { external: true } }", "node/west:external./var/lib/kafka/data"),
+            ("west:/var/lib/kafka/data", "west:/var/lib/kafka/data:ro", "node/west:read_only./var/lib/kafka/data"),
+            ("west: {} }", "west: { driver: local } }", ""),
+            ("west: {} }", "west: {}, unused: { name: other } }", ""),
+            ("\nservices:", "\nname: other\nservices:", "node/east:project"),
+            ("APPS://west:9092", "APPS://west:9092,OUT://a:1", "node/west:properties.advertised.listeners"),
+        ],
+    );
+}
 
 #[test]
 fn strimzi_asks_about_access_and_storage_but_not_about_metrics_or_capacity() {
@@ -142,7 +181,8 @@ fn variable_of_application_is_open_question_but_its_image_is_not() {
     for (from, to, ids) in cases {
         assert_eq!(asked_ids(&[("compose.yaml", &compose)], &[("compose.yaml", &compose.replace(from, to))]), ids);
     }
-    assert_eq!(asked_ids(&[("compose.yaml", COMPOSE)], &[("compose.yaml", &compose)]), id);
+    let weak = compose.replace("ACKS: all", "ACKS: 1");
+    assert_eq!(asked_ids(&[("compose.yaml", COMPOSE)], &[("compose.yaml", &weak)]), id);
     assert_eq!(asked_ids(&[("compose.yaml", &compose)], &[("compose.yaml", COMPOSE)]), "");
 
     let manifest = "apiVersion: apps/v1\nkind: Deployment\nmetadata: { name: shop }\nspec:\n  template:\n    spec:\n      \
@@ -183,8 +223,74 @@ fn file_that_no_reader_takes_is_open_question_where_it_concerns_kafka() {
     let script = "# Rights\nkafka-acls --add --topic a";
     assert_asks("acls.sh", script, &[("Rights", "All rights", ""), ("--add", "--remove", "acls.sh")]);
     assert_asks("up.sh", "docker compose up kafka", &[("up", "up -d", "")]);
-    assert_asks("msk.tf", "resource \"aws_msk_cluster\" \"a\" {\n  n = 3\n}", &[("3", "2", "msk.tf")]);
     assert_asks("dashboard.json", r#"{"kafka": {"panels": 1}}"#, &[("1", "2", "")]);
+}
+
+#[test]
+fn source_of_terraform_is_open_question_in_the_blocks_that_shape_kafka() {
+    let source = "resource \"aws_msk_cluster\" \"a\" {\n  brokers = local.size\n  volume = 10\n}\n\
+                  locals {\n  size = var.n\n}\n\
+                  resource \"aws_s3_bucket\" \"b\" {\n  bucket = var.bucket\n  acl = \"private\"\n}";
+    assert_asks("main.tf", source, &[("10", "5", "main.tf"), ("private", "log", "")]);
+
+    let with = |values| [("k.yaml", STRIMZI), ("main.tf", source), ("prod.tfvars", values)];
+    assert_eq!(asked_ids(&with("n = 3\nbucket = 1"), &with("n = 1\nbucket = 1")), "prod.tfvars");
+    assert_eq!(asked_ids(&with("n = 3\nbucket = 1"), &with("n = 3\nbucket = 2")), "");
+}
+
+#[test]
+fn workload_is_open_question_if_it_may_lose_records_or_changes_the_cluster() {
+    let workload = |name: &str, container: &str| {
+        format!(
+            "apiVersion: batch/v1\nkind: Job\nmetadata: {{ name: {name} }}\nspec:\n  containers: [{{ name: a, {container} }}]"
+        )
+    };
+    let acks = "env: [{ name: KAFKA_ACKS, value: all }]";
+    let id = "application/order-manager:environment.KAFKA_ACKS";
+    assert_asks("a.yaml", &workload("order-manager", acks), &[("value: all", "value: 0", id)]);
+    assert_asks("a.yaml", &workload("kafka-ui", acks), &[("value: all", "value: 0", "")]);
+
+    let count =
+        |container| asked(&[("k.yaml", STRIMZI)], &[("k.yaml", STRIMZI), ("a.yaml", &workload("a", container))]).len();
+    assert_eq!(count(acks), 0);
+    assert_eq!(count("env: [{ name: KAFKA_ACKS, value: 1 }]"), 1);
+    assert_eq!(count("command: [kafka-topics.sh, --delete, --topic, orders]"), 1);
+}
+
+#[test]
+fn values_for_a_chart_of_kafka_are_open_questions_whatever_the_name_of_the_release() {
+    let release = "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata: { name: broker }\n\
+                   spec: { chart: { spec: { chart: kafka } }, values: { replicaCount: 3 } }";
+    assert_asks("a.yaml", release, &[("t: 3", "t: 1", "HelmRelease/broker:spec.values.replicaCount")]);
+}
+
+#[test]
+fn capacity_is_harmless_only_if_enough_is_known_to_remain() {
+    let with = |line: &str| format!("{ZOOKEEPER}{line}");
+    let count = |line: &str| asked(&[("s.properties", ZOOKEEPER)], &[("s.properties", &with(line))]).len();
+    assert_eq!([count("log.cleaner.threads=2"), count("log.cleaner.threads=0")], [0, 1]);
+
+    let heap = |size: &str| COMPOSE.replace("  KAFKA_HEAP_OPTS: ", &format!("  KAFKA_HEAP_OPTS: -Xmx{size} #"));
+    let count = |size| asked(&[("compose.yaml", &heap("4G"))], &[("compose.yaml", &heap(size))]).len();
+    assert_eq!([count("3072m"), count("16M")], [0, 1]);
+}
+
+#[test]
+fn newer_protocol_is_harmless_only_after_the_upgrade() {
+    let with = |version: &str, protocol: &str| {
+        let key = format!("inter.broker.protocol.version: '{protocol}'");
+        STRIMZI.replace("4.3.1", version).replace("num.io.threads: 16", &key)
+    };
+    let count = |old: &str| asked(&[("k.yaml", old)], &[("k.yaml", &with("3.9.0", "3.9"))]).len();
+    assert_eq!([count(&with("3.9.0", "3.8")), count(&with("3.8.0", "3.8"))], [0, 1]);
+}
+
+#[test]
+fn acceptance_of_a_script_is_bound_to_all_but_its_secrets() {
+    let hash = |line: &str| asked(&[("k.yaml", STRIMZI)], &[("k.yaml", STRIMZI), ("a.sh", line)]).remove(0).value;
+    let first = hash("kafka-configs --alter --user a --password hunter2");
+    assert_eq!(hash("kafka-configs --alter --user a --password other"), first);
+    assert_ne!(hash("kafka-topics --delete --topic a --password hunter2"), first);
 }
 
 #[test]
@@ -227,6 +333,10 @@ fn patch_is_open_question_although_only_its_target_names_kafka() {
     let with = |patch| [("k.yaml", STRIMZI), listing, ("p.yaml", patch)];
     let [old, new] =
         ["- { op: replace, path: /spec/replicas, value: 3 }", "- { op: replace, path: /spec/replicas, value: 1 }"];
+    assert_eq!(asked_ids(&with(old), &with(new)), "kustomization.yaml:patches");
+
+    let by_name = listing.1.replace("kind: KafkaNodePool", "name: data");
+    let with = |patch| [("k.yaml", STRIMZI), (listing.0, by_name.as_str()), ("p.yaml", patch)];
     assert_eq!(asked_ids(&with(old), &with(new)), "kustomization.yaml:patches");
 }
 

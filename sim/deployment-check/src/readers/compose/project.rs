@@ -194,6 +194,13 @@ impl<'a> Project<'a> {
             self.apply(&mut service, definition, &document)?;
             self.services.insert(name.clone(), service);
         }
+
+        // The names of the containers and of the volumes start with that of the project.
+        if let Some(name) = document.get("name") {
+            for service in self.services.values_mut() {
+                service.other_keys.insert("project".into(), name.clone());
+            }
+        }
         Ok(())
     }
 
@@ -348,13 +355,28 @@ fn keep_other_keys(service: &mut Service, definition: &Tree, document: &Tree) {
                 }
             }
             "volumes" => {
-                for (source, target) in value.items().iter().filter_map(source_and_target) {
-                    let options = document.get("volumes").and_then(|volumes| volumes.get(source)?.get("driver_opts"));
-                    service.other_keys.extend(options.map(|tree| (path::child("driver_opts", target), tree.clone())));
+                for entry in value.items() {
+                    keep_volume_options(service, entry, document);
                 }
             }
             _ => drop(service.other_keys.insert(path::child("", key), value.clone())),
         }
+    }
+}
+
+fn keep_volume_options(service: &mut Service, entry: &Tree, document: &Tree) {
+    let Some((source, target)) = source_and_target(entry) else { return };
+    for key in ["driver", "driver_opts", "external"] {
+        let option = document.get("volumes").and_then(|volumes| volumes.get(source)?.get(key));
+        let option = option.filter(|option| option.text() != Some("local"));
+        service.other_keys.extend(option.map(|tree| (path::child(key, target), tree.clone())));
+    }
+
+    // A named volume is for data. A mounted file is often read-only, and takes no harm from that.
+    let modes = entry.text().and_then(|text| text.split(':').nth(2)).unwrap_or_default();
+    let is_read_only = modes.split(',').any(|mode| mode == "ro") || entry.text_at("read_only") == Some("true");
+    if is_read_only && (mount(entry, document).is_none() || target.contains("data")) {
+        service.other_keys.insert(path::child("read_only", target), entry.clone());
     }
 }
 

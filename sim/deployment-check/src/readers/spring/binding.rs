@@ -198,7 +198,7 @@ impl<'a> Binder<'a> {
         for (relaxed_key, property) in &self.environment.properties {
             let is_of_framework =
                 ["spring.cloud.stream.", "mp.messaging."].iter().any(|start| relaxed_key.starts_with(start));
-            if !is_of_framework && !unread::is_about_kafka(relaxed_key) {
+            if !is_of_framework && !unread::is_about_kafka(relaxed_key) && !relaxed_key.contains("topic") {
                 continue;
             }
 
