@@ -15,7 +15,8 @@ use nix::{
 };
 use std::{
     fs::{self, File},
-    net::{SocketAddr, TcpListener},
+    io::{self, Write},
+    net::{SocketAddr, TcpListener, TcpStream},
     ops::RangeInclusive,
     path::PathBuf,
     process::{Child, Stdio},
@@ -27,8 +28,11 @@ use tempfile::TempDir;
 /// The `node.id` of a node. The first is 1.
 pub type NodeId = i32;
 
+/// In the settings of a cluster, this stands for a free address of each node. See [`Cluster::metric`].
+const HTTP_ADDRESS: &str = "{http}";
 /// The interval between the lines that explain a long wait.
 const WAIT_NOTICE_INTERVAL: Duration = Duration::from_secs(30);
+const METRICS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between two looks at a node that is shutting down.
 const EXIT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -47,6 +51,7 @@ pub struct Cluster {
 struct Node {
     address: SocketAddr,
     tls_address: SocketAddr,
+    http_address: SocketAddr,
     properties: PathBuf,
     log_directories: Vec<PathBuf>,
     log: PathBuf,
@@ -113,15 +118,16 @@ impl Cluster {
         fs::create_dir_all(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
         let directory = TempDir::with_prefix_in("data-", fs::canonicalize(&setup.output)?)?;
         let tls = has_tls.then(|| TlsSetup::create(directory.path())).transpose()?;
-        let addresses = free_addresses(3 * size)?;
+        let addresses = free_addresses(4 * size)?;
         let (controllers, brokers) = addresses.split_at(size);
         let voters: Vec<String> = (1..).zip(controllers).map(|(id, address)| format!("{id}@{address}")).collect();
 
         let mut nodes = Vec::new();
-        for (id, (broker, controller)) in (1..).zip(brokers.chunks(2).zip(controllers)) {
+        for (id, (broker, controller)) in (1..).zip(brokers.chunks(3).zip(controllers)) {
             let node = Node {
                 address: broker[0],
                 tls_address: broker[1],
+                http_address: broker[2],
                 properties: directory.path().join(format!("node-{id}.properties")),
                 log_directories: (1..=target.log_directories)
                     .map(|nth| directory.path().join(format!("node-{id}-{nth}")))
@@ -148,7 +154,7 @@ impl Cluster {
                 // Kafka has no default for the controller listener once another one has TLS.
                 "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT".to_owned(),
                 tls.as_ref().map(|tls| tls.properties.clone()).unwrap_or_default(),
-                settings.to_owned(),
+                settings.replace(HTTP_ADDRESS, &node.http_address.to_string()),
                 setup.overrides.join("\n"),
             ];
             fs::write(&node.properties, properties.join("\n"))?;
@@ -207,6 +213,16 @@ impl Cluster {
             bail!("there is no node {id}");
         }
         Connection::open_with_tls(self.node(id).tls_address, tls.client.clone())
+    }
+
+    /// Returns a metric without labels, of a node whose settings have `gregor.http.listener={http}`.
+    pub fn metric(&self, id: NodeId, name: &str) -> Result<f64> {
+        let mut stream = TcpStream::connect(self.node(id).http_address)?;
+        stream.set_read_timeout(Some(METRICS_TIMEOUT))?;
+        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+        let response = io::read_to_string(stream)?;
+        let value = response.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        Ok(value.with_context(|| format!("node {id} has no metric {name}"))?.parse()?)
     }
 
     /// Returns the ports at which one broker can reach another.

@@ -48,7 +48,8 @@ offsets.topic.num.partitions=3
 transaction.state.log.num.partitions=3
 metadata.log.max.record.bytes.between.snapshots=65536
 leader.imbalance.check.interval.seconds=5
-group.initial.rebalance.delay.ms=0";
+group.initial.rebalance.delay.ms=0
+gregor.http.listener={http}";
 
 /// The options of `soak`.
 #[derive(clap::Args)]
@@ -81,6 +82,10 @@ impl SoakArgs {
     pub fn run(&self) -> Result<()> {
         let target = self.setup.target("gregor")?;
         let cluster = Cluster::start(&self.setup, &target, 3, "soak", SETTINGS)?;
+        // Without it, there would be no samples, and so no curve that could fail.
+        cluster
+            .metric(1, curves::HEAP_METRIC)
+            .context("the soak needs gregor 0.2.0 or later, with glibc 2.33 or later")?;
         let clients = Clients::new(&cluster, self.rate)?;
         let mut results = SoakResults::default();
         let is_done = AtomicBool::new(false);

@@ -75,6 +75,26 @@ fn trim() {
     }
 }
 
+/// Returns the bytes that are allocated and not yet freed. Unlike resident memory, they fall with each `free`, and so
+/// show a leak. Returns `None` without glibc 2.33 or later.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[expect(unsafe_code, reason = "the function has this signature, and is looked up so that an older glibc still links")]
+pub fn live_heap_bytes() -> Option<usize> {
+    type Mallinfo = unsafe extern "C" fn() -> libc::mallinfo2;
+    let statistics = unsafe {
+        let address = libc::dlsym(libc::RTLD_DEFAULT, c"mallinfo2".as_ptr());
+        std::mem::transmute::<*mut libc::c_void, Option<Mallinfo>>(address)?()
+    };
+    // A large block has a mapping of its own, outside the arenas.
+    Some(statistics.uordblks + statistics.hblkhd)
+}
+
+/// Returns `None`, because only glibc's statistics are read.
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+pub fn live_heap_bytes() -> Option<usize> {
+    None
+}
+
 /// Returns the resident pages that no file backs, or `None` without Linux's `/proc`.
 fn anonymous_pages() -> Option<u64> {
     let sizes = std::fs::read_to_string("/proc/self/statm").ok()?;

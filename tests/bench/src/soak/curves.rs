@@ -17,6 +17,8 @@ use std::{cmp::Ordering, collections::BTreeSet, fs, time::Instant};
 
 /// A curve may grow by this share, or by the allowance of its resource if that is more.
 const GROWTH_MAX: f64 = 0.05;
+/// The allocator's count of the bytes in use.
+pub const HEAP_METRIC: &str = "gregor_heap_bytes";
 const METADATA_LOG: &str = "__cluster_metadata-0";
 const MIB: f64 = (1 << 20) as f64;
 
@@ -26,7 +28,8 @@ pub struct Sample {
     seconds: f64,
     node: NodeId,
     pid: u32,
-    memory_mib: f64,
+    heap_mib: f64,
+    resident_mib: f64,
     descriptors: usize,
     partition_logs_mib: f64,
     metadata_log_mib: f64,
@@ -45,8 +48,10 @@ enum Limit {
     Bound(f64),
 }
 
-const RESOURCES: [Resource; 4] = [
-    Resource { title: "Memory, MiB", limit: Limit::Growth(1.0), value: |sample| sample.memory_mib },
+const RESOURCES: [Resource; 5] = [
+    Resource { title: "Live heap, MiB", limit: Limit::Growth(0.5), value: |sample| sample.heap_mib },
+    // The free blocks between the live ones take tens of minutes to level off. This limit is for stacks and mappings.
+    Resource { title: "Resident memory, MiB", limit: Limit::Growth(10.0), value: |sample| sample.resident_mib },
     Resource { title: "File descriptors", limit: Limit::Growth(10.0), value: |sample| sample.descriptors as f64 },
     Resource {
         title: "Disk for partitions, MiB",
@@ -71,7 +76,8 @@ impl Sample {
             node,
             pid,
             descriptors: usage::descriptors(pid).ok()?,
-            memory_mib: usage::memory_bytes(pid).ok()? as f64 / MIB,
+            heap_mib: cluster.metric(node, HEAP_METRIC).ok()? / MIB,
+            resident_mib: usage::memory_bytes(pid).ok()? as f64 / MIB,
             partition_logs_mib: partition_logs.map(|path| usage::disk_bytes(&path)).sum::<u64>() as f64 / MIB,
             metadata_log_mib,
         })
@@ -146,7 +152,7 @@ pub fn criterion() -> String {
     format!(
         "The figures are medians. The limit of a level curve is its middle third plus {} %, or plus a fixed allowance \
          if that is more. Node 1 is never killed, so it shows leaks. The others show what accumulates across restarts; \
-         their thirds begin and end at restarts. Memory is resident and anonymous.",
+         their thirds begin and end at restarts. Resident memory leaves out the pages of files.",
         (GROWTH_MAX * 100.0).round()
     )
 }
@@ -197,13 +203,14 @@ pub fn chart(title: String, samples: &[Sample], trends: &[Trend]) -> Chart {
 mod tests {
     use super::*;
 
-    /// Returns the failures of a node that restarts after each `lifetime`, and whose memory depends on the seconds.
-    fn failures(length: u32, lifetime: u32, memory_mib: impl Fn(f64) -> f64) -> Vec<String> {
+    /// Returns the failures of a node that restarts after each `lifetime`, and whose heap depends on the seconds.
+    fn failures(length: u32, lifetime: u32, heap_mib: impl Fn(f64) -> f64) -> Vec<String> {
         let sample = |seconds: u32| Sample {
             seconds: seconds.into(),
             node: 1,
             pid: seconds / lifetime,
-            memory_mib: memory_mib(seconds.into()),
+            heap_mib: heap_mib(seconds.into()),
+            resident_mib: 20.0,
             descriptors: 50,
             partition_logs_mib: 2.0,
             metadata_log_mib: 1.0,
@@ -214,7 +221,7 @@ mod tests {
 
     #[test]
     fn slow_leak_is_not_level() {
-        let expected = "Memory, MiB: node 1 grew from 22.7 to 24.5; the limit is 23.8";
+        let expected = "Live heap, MiB: node 1 grew from 22.7 to 24.5; the limit is 23.8";
         assert_eq!(failures(2700, u32::MAX, |seconds| 20.0 + seconds / 500.0), [expected]);
     }
 

@@ -257,6 +257,8 @@ fn write_process(out: &mut MetricWriter<'_>) -> fmt::Result {
         out.seconds_counter("process_cpu_seconds_total", help, Duration::from_millis(cpu_ms))?;
         out.gauges("process_open_fds", "Number of open file descriptors", files.map(|count| (NO_LABELS, count)))?;
     }
+    let heap = crate::allocator::live_heap_bytes().map(|bytes| (NO_LABELS, bytes));
+    out.gauges("gregor_heap_bytes", "Memory that is allocated and not yet freed", heap)?;
     let running_ms = i64::try_from(time::now().as_millis()).unwrap_or(i64::MAX);
     let started_at = *STARTED_AT_SECONDS.get_or_init(|| (time::wall_now() - running_ms) / 1_000);
     out.gauge("process_start_time_seconds", "Start time of the process in seconds since the Unix epoch", started_at)?;
