@@ -5,6 +5,7 @@
 
 use super::{new_topics, pairing::ClientPair};
 use crate::{
+    model::{ClientRole, Deployment},
     plan::CheckPlan,
     rehearsal::CRASH_DURING_MOVE,
     runs::CheckedFailure,
@@ -135,6 +136,7 @@ pub(super) fn between(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<Diffe
     let shares_topics = !old_scope.topics.is_disjoint(&new_scope.topics);
     let shares_clients = !pairs.is_empty();
     let excused = new_topics::all_excused(old.plan, new.plan);
+    let new_producers = new_producers(&new.plan.layout.deployment, &pairs);
 
     let mut found = Vec::new();
     for (row, checked) in new.rows.iter().enumerate().filter(|(_, checked)| checked.is_complete()) {
@@ -149,7 +151,8 @@ pub(super) fn between(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<Diffe
                     continue;
                 }
                 let candidates = old.rows_for(baseline_name(&checked.failure), old_topic, old_client.as_ref());
-                let counterpart = if is_added_client && new.loses_by_acks(row) {
+                let starts_to_write = is_added_client || (shares_clients && new_producers.contains(client));
+                let counterpart = if starts_to_write && new.loses_by_acks(row) {
                     // That other applications have the same setting is no excuse: the weakness spreads.
                     Counterpart { row: None, is_stand_in: true }
                 } else if is_added_client || is_rehearsal(&checked.failure) {
@@ -175,6 +178,13 @@ pub(super) fn between(old: &CheckedSide<'_>, new: &CheckedSide<'_>) -> Vec<Diffe
         }
     }
     found
+}
+
+/// Returns the applications that have a producer and had none. A baseline's run of a consumer has another's producer.
+fn new_producers(new: &Deployment, pairs: &[ClientPair<'_>]) -> SortedSet<String> {
+    let producers = new.clients.iter().filter(|client| client.role == ClientRole::Producer);
+    let unpaired = producers.filter(|client| pairs.iter().all(|pair| pair.new != *client));
+    unpaired.map(|client| client.name.to_string()).collect()
 }
 
 /// Returns each client with each name that it has in the baseline, or with none if it is new.

@@ -15,9 +15,13 @@ use protocol::topic_name::is_internal;
 /// Returns the new topics that have a weakness only from their cluster, provided that a topic of the baseline has it too.
 pub(super) fn excused(weakness: &Weakness, old: &CheckPlan, new: &CheckPlan) -> SortedSet<String> {
     let old_topics = &old.layout.deployment.topics;
-    let is_own = |name: &String| {
-        old_topics.iter().any(|topic| topic.name == *name && !is_internal(name) && !topic.is_of_connect)
-    };
+    let mut own = Vec::from_iter(old_topics.iter().filter(|topic| !is_internal(&topic.name) && !topic.is_of_connect));
+    // A topic with one replica cannot ask for two copies, so it does not show that the others would not.
+    let is_replicated = |topic: &&Topic| topic.replicas.as_ref().is_none_or(|count| count.value > 1);
+    if weakness.id == weakness_id::ONE_COPY && own.iter().any(is_replicated) {
+        own.retain(is_replicated);
+    }
+    let is_own = |name: &String| own.iter().any(|topic| topic.name == *name);
     let is_shared = old.weaknesses.iter().any(|known| includes(known, weakness) && known.topics.iter().any(is_own));
     // A topic with one replica is as weak with either value, and so does not show which one the baseline has.
     let is_new_default =

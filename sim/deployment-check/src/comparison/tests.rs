@@ -54,12 +54,14 @@ fn checked(plan: &CheckPlan) -> CheckedSide<'_> {
 
 /// Returns the status of a change, and the number of its prices.
 fn judge(library: Option<&str>, old: &[&str], new: &[&str]) -> (CheckStatus, usize) {
-    let old_plan = plan_of(library, old);
-    let new_plan = plan_of(library, new);
-    let old = checked(&old_plan);
-    let new = checked(&new_plan);
+    judge_plans(&plan_of(library, old), &plan_of(library, new))
+}
 
-    let change = ProposedChange::of_operation(&old_plan, &new_plan, Rehearsal::default(), &[]);
+fn judge_plans(old_plan: &CheckPlan, new_plan: &CheckPlan) -> (CheckStatus, usize) {
+    let old = checked(old_plan);
+    let new = checked(new_plan);
+
+    let change = ProposedChange::of_operation(old_plan, new_plan, Rehearsal::default(), &[]);
     let findings = RunFindings::between(&old, &new, |controls| Ok(controls.into_iter().map(simulate).collect()));
     let findings = findings.unwrap();
     let gate = GateReport::new(&change, &old, &new, &findings);
@@ -72,6 +74,35 @@ const JAVA: Option<&str> = Some("java");
 fn cure_passes_with_cost_of_standard_cluster_as_its_price() {
     assert_eq!(judge(JAVA, &["", "acks=1"], &["", "acks=all"]), (CheckStatus::Ok, 1));
     assert_eq!(judge(JAVA, &["default.replication.factor=1"], &[""]), (CheckStatus::Ok, 1));
+}
+
+#[test]
+fn consumer_that_gets_a_weak_producer_is_not_excused_by_that_of_another_application() {
+    let with = |billing: &str| {
+        let file = |name: &str, text: &str| InputFile {
+            path: format!("{name}/application.properties"),
+            text: format!("spring.application.name={name}\n{text}"),
+            role: FileRole::Named,
+        };
+        let files = [file("checkout", "spring.kafka.producer.acks=1"), file("billing", billing)];
+        plan(&read(&files, &ReadOptions::default(), &|_| None).unwrap().deployment)
+    };
+    let consumer = "spring.kafka.consumer.group-id=billing";
+    let status =
+        |acks| judge_plans(&with(consumer), &with(&format!("{consumer}\nspring.kafka.producer.acks={acks}"))).0;
+    assert_eq!(status("1"), Fail);
+}
+
+#[test]
+fn topic_with_one_replica_does_not_excuse_a_new_topic_without_the_minimum_of_the_others() {
+    let topics = [
+        ("orders", "replicas: 3, config: { min.insync.replicas: 2 }"),
+        ("clicks", "replicas: 1"),
+        ("refunds", "replicas: 3"),
+    ];
+    let with = |topics| plan(&sound_deployment("min.insync.replicas=1", topics));
+    assert_eq!(regressions::between(&with(&topics[..2]), &with(&topics)).len(), 1);
+    assert_eq!(regressions::between(&with(&topics[1..2]), &with(&topics[1..])), []);
 }
 
 #[test]

@@ -158,7 +158,7 @@ impl Declaration {
     }
 }
 
-/// Shows `Kafka/prod`, `node/north` or `server.properties`.
+/// Shows the kind and the name, as in `Kafka/prod`, or the name of the file.
 impl fmt::Display for Declaration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.name {

@@ -236,6 +236,9 @@ fn source_of_terraform_is_open_question_in_the_blocks_that_shape_kafka() {
     let with = |values| [("k.yaml", STRIMZI), ("main.tf", source), ("prod.tfvars", values)];
     assert_eq!(asked_ids(&with("n = 3\nbucket = 1"), &with("n = 1\nbucket = 1")), "prod.tfvars");
     assert_eq!(asked_ids(&with("n = 3\nbucket = 1"), &with("n = 3\nbucket = 2")), "");
+
+    let with = |values| [("k.yaml", STRIMZI), ("main.tf", source), ("a.tfvars.json", values)];
+    assert_eq!(asked_ids(&with(r#"{"n": 3}"#), &with(r#"{"n": 1}"#)), "a.tfvars.json");
 }
 
 #[test]

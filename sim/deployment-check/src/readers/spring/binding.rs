@@ -1,6 +1,6 @@
 //! Pure. Turns the properties under `spring.kafka` into those of Kafka's clients, as Spring Boot's `KafkaProperties` does.
 
-use super::profiles::{Environment, Property, relaxed};
+use super::profiles::{Environment, SpringProperty, relaxed};
 use crate::{
     model::{self, Client, ClientName, ClientRole, Declaration, Gap, PropertyOwner, Setting, Settings, path},
     readers::{Findings, keys, refusal::GIVE_CLIENT, shortened, unread, variables},
@@ -110,7 +110,7 @@ struct Binder<'a> {
 }
 
 impl<'a> Binder<'a> {
-    fn section(&self, section: &str) -> Vec<&'a Property> {
+    fn section(&self, section: &str) -> Vec<&'a SpringProperty> {
         let start = format!("{PREFIX}{section}");
         self.environment.properties.iter().filter(|(key, _)| key.starts_with(&start)).map(|(_, found)| found).collect()
     }
@@ -118,7 +118,7 @@ impl<'a> Binder<'a> {
     /// Returns the value for the client's `key`, or `None` if it is empty.
     fn take(
         &mut self,
-        property: &'a Property,
+        property: &'a SpringProperty,
         key: &str,
         notation: Notation,
     ) -> Result<Option<Setting>, ScenarioError> {

@@ -30,7 +30,7 @@ pub(super) fn relaxed(key: &str) -> String {
 
 /// A property with its key as written, but with dots for brackets.
 #[derive(Clone)]
-pub(super) struct Property {
+pub(super) struct SpringProperty {
     pub key: String,
     pub setting: Setting,
 }
@@ -41,12 +41,12 @@ struct Document {
     profile: Option<String>,
     is_imported: bool,
     /// The properties by their relaxed key.
-    properties: SortedMap<String, Property>,
+    properties: SortedMap<String, SpringProperty>,
 }
 
 impl Document {
     fn new(path: &str, settings: &Settings) -> Self {
-        let mut properties: SortedMap<String, Property> = SortedMap::new();
+        let mut properties: SortedMap<String, SpringProperty> = SortedMap::new();
         for (written, setting) in settings {
             let dotted = written.replace(".[", ".").replace('[', ".").replace(']', "");
             let list =
@@ -56,7 +56,7 @@ impl Document {
             if let Some(earlier) = properties.get(&relaxed(key)).filter(|_| list.is_some()) {
                 setting.value = format!("{},{}", earlier.setting.value, setting.value);
             }
-            properties.insert(relaxed(key), Property { key: key.into(), setting });
+            properties.insert(relaxed(key), SpringProperty { key: key.into(), setting });
         }
         let suffix = file_name(path).strip_prefix("application-");
         let profile = suffix.and_then(|suffix| suffix.rsplit_once('.')).map(|(profile, _)| profile.to_owned());
@@ -280,7 +280,7 @@ impl SpringApplication {
 /// The properties of an application with its active profiles.
 pub(super) struct Environment<'a> {
     /// The properties by their relaxed key, with their placeholders.
-    pub properties: SortedMap<String, Property>,
+    pub properties: SortedMap<String, SpringProperty>,
     context: &'a Context<'a>,
 }
 

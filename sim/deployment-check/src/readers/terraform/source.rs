@@ -8,7 +8,7 @@ type Block<'a> = Vec<(usize, &'a str)>;
 
 /// Returns whether a file is Terraform's source, or has values for its variables.
 pub(in crate::readers) fn is_source(file: &InputFile) -> bool {
-    matches!(extension(&file.path), "tf" | "tfvars")
+    matches!(extension(&file.path), "tf" | "tfvars") || file.path.ends_with(".tfvars.json")
 }
 
 /// Returns the names of the variables and local values that the blocks about Kafka use, directly or through each other.
@@ -49,6 +49,10 @@ fn shapes_kafka(block: &Block<'_>, names: &SortedSet<&str>) -> bool {
     let defines_name = match block[0].1.split([' ', '"']).filter(|word| !word.is_empty()).collect::<Vec<_>>()[..] {
         ["variable", name, ..] => names.contains(name),
         ["locals" | "module", ..] => block.iter().any(|(_, line)| is_assigned(line)),
+        // A file of JSON is one block.
+        [first, ..] if first.starts_with('{') => {
+            block.iter().any(|(_, line)| line.split('"').any(|word| names.contains(word)))
+        }
         _ => is_assigned(block[0].1),
     };
     defines_name || block.iter().any(|(_, line)| is_about_kafka(line))
