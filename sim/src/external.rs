@@ -2,8 +2,8 @@
 
 use collections::{SortedMap, SortedSet};
 use history::outcomes::Outcomes;
-use scenario::CallApi;
 pub use scenario::external::{ExternalService, ServiceProgress, StartedFault};
+use scenario::{CallApi, StepApi};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -39,6 +39,9 @@ pub struct ServiceSummary {
     pub wait_seconds: f64,
     /// Whether it was still retrying when an outage ended.
     pub has_outlasted_outage: bool,
+    /// The kinds of write that it has made for the input of the last round, apart from those that a fault has met.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub writes: Vec<WriteKind>,
     /// The time that the simulation has lost against the wall clock, in seconds.
     pub lag_seconds: f64,
     /// Whether the fault of the last round has struck.
@@ -84,6 +87,17 @@ pub struct PassedRound {
     pub warnings: Vec<ServiceWarning>,
     /// Whether the service was still retrying when an outage ended.
     pub has_outlasted_outage: bool,
+    /// The kinds of write that the service has made for the round's input, apart from those that a fault has met.
+    pub writes: Vec<WriteKind>,
+}
+
+/// The writes of a service that a step can single out: those to one topic, or the calls with one operation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteKind {
+    /// Produce, or the operation.
+    pub api: StepApi,
+    /// The topic of a Produce.
+    pub topic: Option<String>,
 }
 
 /// What is known about the cause of a service's failure.
@@ -176,8 +190,6 @@ pub struct ServiceProfile {
     pub responses: SortedMap<String, u64>,
     /// The topic and the index of the first partition in each of the first Produce requests, if it has an output.
     pub produced_partitions: Vec<Option<(String, i32)>>,
-    /// The number of OffsetCommit and ShareAcknowledge responses before the second Produce request.
-    pub commits_before_second_produce: u64,
     /// Whether it is a member of a group.
     pub joins_group: bool,
     /// Whether it has fetched its input with `read_uncommitted`.

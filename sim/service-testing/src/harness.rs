@@ -273,6 +273,9 @@ impl ExternalService for Harness {
 
     fn count(&self, measure: &Measure) -> u64 {
         let state = self.0.state.lock();
+        if let Measure::Exposed(exposure) = measure {
+            return state.journal.exposed(*exposure, &self.0.service.dead_letter).len() as u64;
+        }
         state.calls.counter(measure).map_or_else(|| state.traffic.count(measure), |counter| counter.count)
     }
 

@@ -3,12 +3,14 @@
 //! All times are on the harness's clock.
 
 mod calls;
+mod exposure;
 mod made_ids;
 mod outbox;
 mod relays;
 mod shares;
 mod submissions;
 
+pub use outbox::RowState;
 pub use relays::RelayReader;
 pub use submissions::Submission;
 
@@ -28,7 +30,7 @@ use protocol::{
     ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence},
     share::AcknowledgeType,
 };
-use scenario::CallApi;
+use scenario::{CallApi, Peer};
 use std::{sync::Arc, time::Duration};
 
 /// A member that fetches nothing for this long after it has joined has no partitions.
@@ -282,6 +284,10 @@ pub struct Journal {
     claims_rows: bool,
     /// Whether a database has returned an id to a request without it.
     pub reads_outbox: bool,
+    /// How often it has read each table before its first input, as a periodic job does that starts with the service.
+    reads_at_start: SortedMap<(Peer, String), u32>,
+    /// Whether this round has lacked an output that may still come from a row in a database.
+    pub expects_row: bool,
     /// When the service last did anything about its input.
     pub active_at: Duration,
     /// When it last did something that it had not done before.

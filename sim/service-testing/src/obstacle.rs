@@ -253,6 +253,10 @@ pub fn why_not_ready(journal: &Journal) -> (String, String) {
             (format!("instance {instance} did not connect"), format!("give each its own ports and files, {SLOW}"))
         }
         None if unread.is_empty() => ("its group did not settle".into(), "raise --start-timeout".into()),
+        None if journal.partitions.iter().all(|(tp, progress)| progress.is_read() == (tp.partition.0 == 0)) => (
+            format!("it read only partition 0, and not {}", unread.join(", ")),
+            "if its topic has a single partition in production, write --partitions 1".into(),
+        ),
         None => (
             format!("it connected, but did not read {}", unread.join(", ")),
             format!("name the topic that it reads as the input, {SLOW}"),
@@ -301,6 +305,20 @@ mod tests {
         );
         assert_eq!(explained("lost", None), "x");
         assert_eq!(explained(UNUSABLE, Some(refused(api::PRODUCE, 2))), "x");
+    }
+
+    #[test]
+    fn service_that_reads_only_partition_0_is_advised_of_the_number_of_partitions() {
+        let tp = |index| client::PartitionName::new("in", client::PartitionIndex(index));
+        let mut journal = Journal::default();
+        journal.partitions.extend([0, 1].map(|index| (tp(index), Default::default())));
+        journal.instance(1).has_connected = true;
+        assert!(why_not_ready(&journal).1.starts_with("name the topic"));
+
+        journal.fetch(Duration::ZERO, journal.process_of(1), &tp(0), 0);
+        let (missing, advice) = why_not_ready(&journal);
+        assert_eq!(missing, "it read only partition 0, and not in-1");
+        assert!(advice.ends_with("write --partitions 1"));
     }
 
     #[test]

@@ -7,6 +7,8 @@
 pub mod contents;
 mod pending;
 
+pub use pending::Waiting;
+
 use crate::{
     input,
     journal::{Journal, WrittenInput},
@@ -27,7 +29,7 @@ pub const SETTLES_WITHIN: Duration = Duration::from_secs(12);
 const STALL_TIMEOUT: Duration = Duration::from_secs(35);
 /// How long a run without faults waits for the first commit of a group. A service may commit once a minute.
 const FIRST_COMMIT_WAIT: Duration = Duration::from_secs(70);
-/// How long a missing output may take if a relay may have claimed its row. Leases of 30 s or a minute are usual.
+/// How long a missing output may take if its row may wait in an outbox. Leases and sweeps of 30 s or a minute are usual.
 const LEASE_WAIT: Duration = Duration::from_secs(70);
 /// A request that has waited this long is no ordinary long poll.
 pub const OVERDUE_AFTER: Duration = Duration::from_secs(10);
@@ -64,7 +66,11 @@ pub struct Observation {
     pub has_opaque_output: bool,
     /// Whether `effects` has failed, so that its lines are missing.
     pub are_effects_unknown: bool,
-    /// How `effects` or `check` has failed, and what it has printed.
+    /// The inputs that `pending` has listed, if that command has run.
+    pub pending: Option<SortedSet<String>>,
+    /// Its first line that belongs to no input.
+    pub unknown_pending: Option<String>,
+    /// How `effects`, `pending` or `check` has failed, and what it has printed.
     pub tool_failure: Option<(String, String)>,
 }
 
@@ -93,8 +99,10 @@ pub struct Comparison {
     pub lost: Vec<Mismatch>,
     /// Outputs that are missing, but whose input the service has not passed, or has stored for later.
     pub unprocessed: Vec<Mismatch>,
-    /// Those of their inputs that wait in an outbox, with the name of that table.
-    pub unsent: SortedMap<String, String>,
+    /// Those of their inputs that may wait in an outbox, with what shows that.
+    pub unsent: SortedMap<String, Waiting>,
+    /// Whether a lost input has a row in a table that the service has read only at its start, and may read again.
+    pub may_be_swept: bool,
     /// Outputs that are missing, but whose input has gone to a dead-letter topic instead.
     pub diverted: Vec<Mismatch>,
     pub duplicated: Vec<Mismatch>,
@@ -174,14 +182,14 @@ pub fn inputs_in(mismatches: &[Mismatch]) -> usize {
 }
 
 /// Returns whether a missing output gets [`LEASE_WAIT`]. A user who lowers `settles_within` rules leases out.
-fn may_wait_for_lease(scenario: &Scenario, journal: &Journal) -> bool {
+fn may_wait_for_lease(scenario: &Scenario, journal: &Journal, expects_row: bool) -> bool {
     let Some(service) = scenario.service().filter(|service| service.expected.is_some()) else { return false };
     if scenario.expect.settles_within.is_some_and(|stated| stated.0 < SETTLES_WITHIN) {
         return false;
     }
     let has_state = !service.input_command.is_empty() || !service.databases.is_empty() || !service.effects.is_empty();
     let may_hide_outbox = service.takes_submissions() && has_state && !journal.has_seen_id_in_database();
-    may_hide_outbox || journal.may_take_leases()
+    expects_row || (service.pending.is_empty() && (may_hide_outbox || journal.may_take_leases()))
 }
 
 /// Returns how long a service may make no progress. The timeouts that it has to wait for are added.
@@ -192,7 +200,7 @@ pub fn stall_timeout(scenario: &Scenario, journal: &Journal) -> Duration {
     let lacks_commit = journal.lacks_first_commit() && scenario.service().is_some_and(|it| it.expected.is_none());
     let timeouts = [
         (lacks_commit, FIRST_COMMIT_WAIT - STALL_TIMEOUT),
-        (may_wait_for_lease(scenario, journal), LEASE_WAIT),
+        (may_wait_for_lease(scenario, journal, journal.expects_row), LEASE_WAIT),
         (waits, TIMEOUTS_OF_DEAD_PROCESS),
         (journal.had_overdue_request, CLIENT_REQUEST_TIMEOUT),
     ];
@@ -226,9 +234,10 @@ impl Comparison {
             comparison.find_dropped_submissions(service, journal, observation);
         }
         comparison.excuse_unacknowledged(journal);
-        comparison.find_unsent(scenario, journal);
+        comparison.find_unsent(scenario, journal, observation);
         comparison.find_given_up(&service.dead_letter, journal);
-        let repeated = comparison.discount_redelivery(journal);
+        let mut repeated = comparison.discount_redelivery(journal);
+        repeated.extend(comparison.discount_resends(service, journal, observation));
         comparison.duplicated.extend(repeated.into_iter().filter(|_| service.expected.is_none()));
         if service.ordered {
             comparison.reordered = inversions(journal, &observation.outputs);
@@ -389,6 +398,31 @@ impl Comparison {
         repeated
     }
 
+    /// Counts identical outputs of an input once if the service has read its row again. A relay may do so even without
+    /// faults, when its next poll comes before its DELETE. Returns those duplicates.
+    fn discount_resends(
+        &mut self,
+        service: &ServiceWorkload,
+        journal: &Journal,
+        observation: &Observation,
+    ) -> Vec<Mismatch> {
+        let mut repeated = Vec::new();
+        for (topic, counts) in self.counts.iter_mut().filter(|(topic, _)| *topic != scenario::EFFECTS) {
+            for (id, count) in counts.iter_mut().filter(|(id, count)| **count > 1 && journal.rereads(id) > 0) {
+                let is_own =
+                    |output: &&Output| output.ids.contains(id) && service.destination_of(&output.topic) == *topic;
+                let contents: SortedSet<_> =
+                    observation.outputs.iter().filter(is_own).map(|output| &output.fields).collect();
+                let expected = contents.len() as u32;
+                if expected < *count {
+                    let actual = std::mem::replace(count, expected);
+                    repeated.push(Mismatch { id: id.clone(), topic: topic.clone(), expected, actual });
+                }
+            }
+        }
+        repeated
+    }
+
     /// Returns the fate of each input, or of each record that the service has made up.
     pub fn fates(&self, journal: &Journal, observation: &Observation) -> Tally {
         let ids = |all: &[Mismatch]| all.iter().map(|mismatch| mismatch.id.clone()).collect::<SortedSet<_>>();
@@ -466,7 +500,8 @@ impl Comparison {
         } else if is_measuring {
             Some(window.max(SETTLES_WITHIN))
         } else if has_tool_failed || self.first_overdue().is_some() {
-            let window = if may_wait_for_lease(scenario, journal) { window.max(LEASE_WAIT) } else { window };
+            let is_longer = may_wait_for_lease(scenario, journal, self.expects_row());
+            let window = if is_longer { window.max(LEASE_WAIT) } else { window };
             Some(window + self.next_backoff(journal))
         } else if self.breach(scenario, journal).is_some() {
             Some(QUIET_MIN)

@@ -6,9 +6,15 @@
 //! a `pass` is the place of that request in the order in which they are tried.
 
 mod calls;
+mod error_paths;
 mod errors;
+mod exposure;
 mod order;
 
+pub(crate) use error_paths::FOLLOWED_BY;
+pub(crate) use exposure::awaits_exposure;
+
+use crate::input;
 use client::PartitionName;
 use errors::{ApiErrors, errors_of};
 use protocol::{
@@ -17,10 +23,11 @@ use protocol::{
     ids::PartitionIndex,
 };
 use scenario::{
-    Budget, CallApi, CountedCalls, DeliverySemantics, Generated, InjectedError, NodeSelector, Peer, Scenario,
-    ServiceWorkload, StepApi, TimeSpan, TimelineStep, Workload, api_name,
+    Budget, DeliverySemantics, Generated, InjectedError, NodeSelector, Scenario, ServiceWorkload, StepApi, TimeSpan,
+    TimelineStep, Workload, api_name,
     condition::{Measure, StepCondition},
     fault::FaultKind,
+    open_question::Waiver,
 };
 use serde::Deserialize;
 use sim::{external::ServiceProfile, search::swarm::KeyedRng};
@@ -29,7 +36,7 @@ use std::time::Duration;
 /// The name of the failure of a service that makes no progress.
 pub const STALLED: &str = "stalled";
 
-/// The name of a run or a round without faults.
+/// The name of a run without faults.
 pub(crate) const NO_FAULT: &str = "no fault";
 
 /// The APIs that decide the fate of a record.
@@ -71,8 +78,6 @@ const CLUSTER_FAULTS: [FaultKind; 9] = [
 /// The part of a search that a plan belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// No fault: the service must do the same as in its first run.
-    NoFault,
     /// Kills and restarts of the service.
     Process,
     /// Delays, lost responses, errors and outages of each API that it uses.
@@ -83,6 +88,8 @@ pub enum Stage {
     Cluster,
     /// Rebalances and zombies, which need several instances.
     Rebalances,
+    /// Faults of the writes that only another fault provokes.
+    ErrorPaths,
     /// Several faults of the service and of the cluster, drawn from a seed.
     Combinations,
 }
@@ -111,6 +118,11 @@ pub struct Plan {
 impl Plan {
     pub(crate) fn new(stage: Stage, kind: Option<String>, name: String, scenario: Scenario) -> Self {
         Self { stage, kind, name, may_not_fire: false, opens_run: false, time: Duration::ZERO, scenario }
+    }
+
+    /// Returns whether a name in `--only` is that of this plan, or of one that follows from it.
+    pub(crate) fn is_selected_by(&self, name: &str) -> bool {
+        name.split(FOLLOWED_BY).next() == Some(&self.name)
     }
 
     /// Returns whether a step has this fault.
@@ -196,6 +208,10 @@ pub struct SearchOptions {
     pub aborted_input: bool,
     /// How long an API is out, if not for its default time.
     pub outage: Option<TimeSpan>,
+    /// The names of the only plans that run, if there are any.
+    pub only: Vec<String>,
+    /// The findings that do not keep the search from passing.
+    pub accept: Vec<Waiver>,
     /// Whether the search goes on after a failure.
     pub keep_going: bool,
     /// Whether a run that passes gets a directory too.
@@ -269,11 +285,6 @@ impl Planner<'_> {
         Plan::new(stage, Some(kind), name, self.with_timeline(Vec::from_iter(steps)))
     }
 
-    /// Returns the plan of a round without faults.
-    pub(crate) fn without_fault(&self) -> Plan {
-        Plan::new(Stage::NoFault, None, NO_FAULT.into(), self.with_timeline(Vec::new()))
-    }
-
     /// Returns the plans with one fault: first one of each kind, the likely and cheap before the others. `alone` plans
     /// for one instance, with which the faults run that need no second. A second would wait for a heartbeat after each
     /// start.
@@ -295,8 +306,7 @@ impl Planner<'_> {
 
     fn process(&self, pass: usize) -> Vec<Plan> {
         // A kill alone can find an early commit too, but only by winning a race, so its failure repeats less often.
-        let mut all = if pass == 0 { self.holds_until_commit() } else { Vec::new() };
-        all.extend(self.hold_until_response(pass));
+        let mut all = if pass == 0 { self.exposures_of_produce() } else { Vec::new() };
         all.extend(self.kill_before_first_commit().filter(|_| pass == 0));
         let mut add = |verb: &str, at: Trigger, step| {
             all.push(self.plan(Stage::Process, format!("{verb} {}", at.describe()), at, [step]));
@@ -322,7 +332,7 @@ impl Planner<'_> {
                 until: Some(Measure::Requests(api::PRODUCE).changes()),
                 ..at.on_messages(FaultKind::LateRequests, api::PRODUCE)
             };
-            all.push(self.plan(Stage::Process, "kill, and deliver late its Produce".into(), at, [late, at.kill()]));
+            all.push(self.plan(Stage::Process, "kill and deliver late its Produce".into(), at, [late, at.kill()]));
         }
         all
     }
@@ -337,48 +347,16 @@ impl Planner<'_> {
         Some(Plan { name: name.clone(), opens_run: true, ..self.plan(Stage::Process, name, at, [at.kill()]) })
     }
 
-    /// Returns the plan that kills a service as soon as it responds to an HTTP request, while its output cannot leave.
-    fn hold_until_response(&self, pass: usize) -> Option<Plan> {
-        let nth = ORDINALS[pass];
-        if self.service().input_url.is_none() || !self.uses(api::PRODUCE) || nth > self.base.input_count() as u64 {
-            return None;
-        }
-        let at_http = |counts_responses, step: TimelineStep| {
-            let counted = CountedCalls { api: CallApi::all_of(Peer::Http), counts_responses, record: None };
-            TimelineStep { when: Some(Measure::Calls(counted).at_least(nth as i64)), ..step }
-        };
-        let output = Trigger::Before(api::PRODUCE, nth);
-        let kill = at_http(true, output.kill());
-        let hold = at_http(false, output.hold(api::PRODUCE, DELAY_MS));
-        Some(self.plan(Stage::Process, "hold Produce, and kill after response".into(), output, [kill, hold]))
-    }
-
     /// Returns the topics that are certain to have outputs, unless there is only one.
     fn several_outputs(&self) -> impl Iterator<Item = &String> {
-        let topics = || self.service().output.iter().filter(|topic| !self.service().dead_letter.contains(topic));
-        topics().filter(move |topic| topics().count() > 1 && self.service().destination_of(topic) == **topic)
-    }
-
-    /// Returns the plans that kill a service as soon as it commits while an output has not left: its first, a later one,
-    /// and that of each topic. A service may wait for one write and not for another.
-    fn holds_until_commit(&self) -> Vec<Plan> {
-        let of_topics = self.several_outputs().map(|topic| (1, 0, Some(topic)));
-        let all = [(1, 0, None), (2, self.profile.commits_before_second_produce, None)].into_iter().chain(of_topics);
-        let interval_ms =
-            COMMIT_INTERVAL_MS.max(self.base.expect.settles_within.unwrap_or_default().0.as_millis() as u64);
-        let plan = |(nth, commits, topic): (u64, u64, Option<&String>)| {
-            let commit = Trigger::After(self.commit_api(), commits + 1);
-            let hold = Trigger::Before(api::PRODUCE, nth).hold(api::PRODUCE, interval_ms);
-            let hold = TimelineStep { until: Some(commit.condition()), topic: topic.cloned(), ..hold };
-            let which = topic.map_or(nth.to_string(), |topic| format!("to {topic}"));
-            let name = format!("hold Produce {which} until a commit, then kill");
-            // A service that commits before it writes gives the hold no chance.
-            let steps = if self.uses(self.commit_api()) { [commit.kill(), hold] } else { [hold, commit.kill()] };
-            Plan { name: name.clone(), ..self.plan(Stage::Process, name, commit, steps) }
+        let service = self.service();
+        let has_dead_letters = |topic: &String| {
+            let counts = service.expected.as_ref().and_then(|expected| expected.get(topic));
+            counts.is_some_and(|counts| (1..=self.base.input_count() as u32).any(|nth| counts.of(&input::id(nth)) > 0))
         };
-        // Automatic commits may be on although a run has seen none, even beside transactions.
-        let may_commit = self.uses(self.commit_api()) || self.profile.joins_group;
-        all.filter(|(nth, ..)| may_commit && *nth <= self.count(Trigger::Before(api::PRODUCE, 1))).map(plan).collect()
+        let is_written = move |topic: &&String| !service.dead_letter.contains(topic) || has_dead_letters(topic);
+        let topics = move || service.output.iter().filter(is_written);
+        topics().filter(move |topic| topics().count() > 1 && service.destination_of(topic) == **topic)
     }
 
     /// Returns the faults of each API that the service uses. Those of the APIs that it uses for each batch come first.
@@ -667,7 +645,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_without_a_restart_come_first_when_a_start_is_slow_and_those_of_a_start_last() {
+    fn error_comes_first_when_a_start_is_slow_and_those_of_a_start_last() {
         let base = base(1);
         let used = profile(&["Produce", "Fetch", "OffsetCommit", "OffsetFetch"].map(|api| (api, 6)));
         let first_of_each_kind = |start_ms| {
@@ -681,11 +659,58 @@ mod tests {
 
         let quick = first_of_each_kind(300);
         let slow = first_of_each_kind(20_000);
-        assert_eq!(quick[0], "hold Produce 1 until a commit, then kill");
-        assert!(slow[..6].iter().all(|name| !name.contains("kill")), "{slow:?}");
-        assert!(slow[..6].iter().any(|name| name == "INVALID_RECORD for Produce 2"), "{slow:?}");
+        assert_eq!(quick[0], "hold Produce 1 and kill when exposed");
+        assert!(slow[..3].iter().all(|name| !name.contains("kill")), "{slow:?}");
         for names in [quick, slow] {
             assert!(names.iter().rev().take(5).all(|name| name.ends_with("OffsetFetch after a kill")), "{names:?}");
+        }
+    }
+
+    #[test]
+    fn one_fault_of_each_family_comes_before_a_second_of_any() {
+        let base = base(1);
+        let used = profile(&["Produce", "Fetch", "OffsetCommit"].map(|api| (api, 6)));
+        let profile = ServiceProfile { start_ms: 20_000, ..used };
+        let planner = planner(&base, &profile);
+        let plans = planner.enumerate(&planner);
+
+        for family in ["when exposed", "kill before", "outage", "lose the response", "delay", "leader:", "abort"] {
+            assert!(plans[..10].iter().any(|plan| plan.name.contains(family)), "{family}");
+        }
+    }
+
+    #[test]
+    fn output_is_kept_back_for_a_whole_outage_and_only_those_rounds_wait_for_exposure() {
+        let base = base(1);
+        let profile = profile(&[("Produce", 6), ("OffsetCommit", 6)]);
+        let planner = planner(&base, &profile);
+        let mut plans = planner.enumerate(&planner);
+        plans.retain(|plan| plan.scenario.timeline.iter().any(awaits_exposure));
+
+        let faults = plans.iter().map(|plan| &plan.scenario.timeline[0]);
+        assert!(faults.into_iter().all(|step| step.duration == Some(TimeSpan::millis(45_000))));
+        let expected = ["hold Produce 1", "hold Produce 2", "refuse Produce 2"];
+        let names = Vec::from_iter(plans.iter().map(|plan| plan.name.clone()));
+        assert_eq!(names, expected.map(|fault| format!("{fault} and kill when exposed")));
+    }
+
+    #[test]
+    fn provoked_write_fails_in_valid_plans_that_repeat_its_cause() {
+        let base = base(1);
+        let profile = profile(&[("Produce", 6), ("OffsetCommit", 6)]);
+        let planner = planner(&base, &profile);
+        let write =
+            |topic: &str| sim::external::WriteKind { api: StepApi::Kafka(api::PRODUCE), topic: Some(topic.into()) };
+
+        for cause in planner.enumerate(&planner) {
+            assert!(planner.error_paths(&cause, &write("unknown")).is_empty());
+            for plan in planner.error_paths(&cause, &write("out")) {
+                let steps = &plan.scenario.timeline;
+                assert_eq!(Scenario::parse(&plan.scenario.to_toml()).as_ref(), Ok(&plan.scenario), "{}", plan.name);
+                assert_eq!(steps[0].topic.as_deref(), Some("out"));
+                assert!(cause.scenario.timeline.iter().all(|step| steps.contains(step)), "{}", plan.name);
+                assert!(steps.iter().filter(|step| awaits_exposure(step)).count() <= 1, "{}", plan.name);
+            }
         }
     }
 
@@ -735,7 +760,6 @@ mod tests {
         let planner = planner(&base, &profile);
         let plans = planner.enumerate(&planner);
         for name in [
-            "hold Produce 1 until a commit, then kill",
             "kill after ShareAcknowledge 2",
             "pause until the locks expire after ShareFetch 2",
             "NOT_LEADER_OR_FOLLOWER for ShareFetch 2",

@@ -1,16 +1,22 @@
 //! Pure. Proposes smaller scenarios for a service that fails, and ones in which its failure may repeat more often.
 
-use crate::search::{Planner, SearchOptions};
-use scenario::{OutputCounts, ProduceWorkload, Scenario, TimelineStep, Workload, condition::Measure, fault::FaultKind};
+use crate::search::{Planner, SearchOptions, awaits_exposure};
+use scenario::{
+    OutputCounts, ProduceWorkload, Scenario, TimeSpan, TimelineStep, Workload, condition::Measure, fault::FaultKind,
+};
 use sim::external::ServiceProfile;
 use std::ops::Range;
 
 /// An input is not shortened below this, because later requests must still exist.
 const RECORDS_MIN: u64 = 24;
+/// A fixed service waits out the whole hold of a regression test. This one still exceeds `auto.commit.interval.ms`.
+const SHORT_HOLD_MS: u64 = 6_000;
 
-/// Returns a scenario as a user would write it: every step must happen, and the fault budget withholds none.
+/// Returns a scenario as a user would write it: the fault budget withholds no step, and each must happen, except a kill
+/// that waits for the mistake itself.
 pub fn scripted(scenario: &Scenario) -> Scenario {
-    let timeline = scenario.timeline.iter().map(|step| TimelineStep { optional: false, ..step.clone() }).collect();
+    let scripted = |step: &TimelineStep| TimelineStep { optional: awaits_exposure(step), ..step.clone() };
+    let timeline = scenario.timeline.iter().map(scripted).collect();
     Scenario { timeline, generated: None, ..scenario.clone() }
 }
 
@@ -70,6 +76,7 @@ fn with_less_in_each_round(base: &Scenario) -> Vec<Scenario> {
             }
         }),
         changed(base, halve_input),
+        changed(base, shorten_holds),
     ];
     simpler
         .iter()
@@ -89,8 +96,22 @@ fn leaves_to_race(base: &Scenario, candidate: &Scenario) -> bool {
     let ends_process =
         |step: &TimelineStep| matches!(step.fault, Some(FaultKind::ClientKill | FaultKind::ClientRestart));
     let holds = base.timeline.iter().filter(|step| step.fault == Some(FaultKind::HoldRequests));
-    let mut removed = holds.filter(|hold| !candidate.timeline.contains(hold));
+    let is_same = |one: &TimelineStep, other: &TimelineStep| (one.fault, &one.when) == (other.fault, &other.when);
+    let mut removed = holds.filter(|hold| !candidate.timeline.iter().any(|step| is_same(step, hold)));
     removed.any(|hold| candidate.timeline.iter().any(|step| ends_process(step) && step.round() == hold.round()))
+}
+
+fn shorten_holds(scenario: &mut Scenario) {
+    let short = Some(TimeSpan::millis(SHORT_HOLD_MS));
+    for step in scenario.timeline.iter_mut().filter(|step| is_hold_until_exposed(step)) {
+        step.delay = step.delay.min(short);
+        step.duration = step.duration.min(short);
+    }
+}
+
+fn is_hold_until_exposed(step: &TimelineStep) -> bool {
+    let until = step.until.as_ref().map(|until| &until.measure);
+    step.fault == Some(FaultKind::HoldRequests) && matches!(until, Some(Measure::Exposed(_)))
 }
 
 fn halve_input(scenario: &mut Scenario) {
@@ -130,8 +151,7 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
     let options = SearchOptions::default();
     let planner = Planner { base: steady, profile, options: &options };
     let is_alike = |step: &TimelineStep| {
-        let holds_until_commit = step.fault == Some(FaultKind::HoldRequests) && step.until.is_some();
-        holds_until_commit
+        is_hold_until_exposed(step)
             || base
                 .timeline
                 .iter()
@@ -139,14 +159,7 @@ pub fn steadier(base: &Scenario, profile: &ServiceProfile) -> Vec<Scenario> {
     };
     let mut plans = planner.enumerate(&planner);
     plans.retain(|plan| !plan.may_not_fire && plan.scenario.timeline.iter().any(is_alike));
-    // Holds come first, and of those the one that waits for the first commit, which depends on no measured count.
-    let commits = Measure::Responses(planner.commit_api());
-    let first_commit = commits.clone().at_least(1);
-    plans.sort_by_key(|plan| match plan.scenario.timeline.iter().find_map(|step| step.until.as_ref()) {
-        Some(until) if *until == first_commit => 0,
-        Some(until) if until.measure == commits => 1,
-        _ => 2,
-    });
+    plans.sort_by_key(|plan| !plan.scenario.timeline.iter().any(is_hold_until_exposed));
     let others = plans.into_iter().map(|plan| scripted(&plan.scenario)).filter(|other| other.timeline != base.timeline);
     in_lockstep.clone().into_iter().chain(others).collect()
 }
@@ -203,6 +216,25 @@ fault = "client-pause"
         let steps = std::iter::successors(Some(base), |best| smaller(best).into_iter().find(still_fails));
         let faults = Vec::from_iter(steps.last().unwrap().timeline.iter().filter_map(|step| step.fault));
         assert_eq!(faults, [FaultKind::ClientKill, FaultKind::HoldRequests]);
+    }
+
+    #[test]
+    fn regression_test_has_a_short_hold_and_does_not_require_the_kill_of_an_exposed_service() {
+        let text = r#"
+title = "t"
+duration = "30s"
+topic = [{ name = "out" }]
+workload = [{ kind = "service", command = ["x"], input_command = ["y"], output = ["out"] }]
+timeline = [
+  { at = "0s", fault = "hold-requests", api = "Produce", until = "exposed(inputs) >= 1", duration = "45s", delay = "45s" },
+  { when = "exposed(inputs) >= 1", fault = "client-kill" },
+]
+"#;
+        let still_fails = |one: &Scenario| one.timeline.len() == 2;
+        let steps =
+            std::iter::successors(Scenario::parse(text).ok(), |best| smaller(best).into_iter().find(still_fails));
+        let [hold, kill] = &scripted(&steps.last().unwrap()).timeline[..] else { panic!("a step is missing") };
+        assert_eq!((hold.duration, hold.optional, kill.optional), (Some(TimeSpan::millis(SHORT_HOLD_MS)), false, true));
     }
 
     #[test]

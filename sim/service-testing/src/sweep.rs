@@ -6,10 +6,12 @@
 //! its service takes to start.
 
 mod baseline;
+mod error_paths;
 mod load;
 mod queue;
 mod repetition;
 pub mod results;
+mod waivers;
 
 use crate::{
     explanation::output_paragraph,
@@ -17,7 +19,7 @@ use crate::{
     jobs::ServiceRunner,
     search::{NO_FAULT, Plan, Planner, SearchOptions},
 };
-use baseline::Baseline;
+use error_paths::ErrorPaths;
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use load::{HostLoad, SAMPLE_INTERVAL};
 use protocol::wording::counted;
@@ -43,9 +45,6 @@ const FURTHER_RUNS_TIME: Duration = Duration::from_secs(150);
 /// The most time before its limit that a search keeps free for the last runs, which may wait for a client's timeouts.
 const LAST_RUNS_TIME: Duration = Duration::from_secs(120);
 const SEEDS: u64 = 20;
-/// For this many times the time that a service takes to start, no run is started only so that runs can overlap. The
-/// likeliest faults may well end the search by then.
-const ALONE_TIME_IN_STARTS: u32 = 10;
 /// If this many runs end because the service does not go on, before any has had a second round, it probably never does.
 const EARLY_ENDS_MAX: usize = 3;
 
@@ -95,8 +94,6 @@ struct Search<'a> {
     /// After this, only the first plan of a kind of fault starts.
     last_start: Option<time::Instant>,
     jobs: Cell<Option<usize>>,
-    /// Whether further runs without faults have agreed with the first. Until then, no runs overlap.
-    is_compared: Cell<bool>,
     /// How long the service takes to start.
     start_time: Cell<Duration>,
     /// The number of runs that have started, except for those that only measure a rate.
@@ -128,11 +125,10 @@ pub async fn run(
         first_log: format!("{}.log", folder_of(resources.out, name, 1).display()).into(),
         last_start: further.or(limits.seeds.is_none().then_some(FURTHER_RUNS_TIME)).map(|time| started_at + time),
         jobs: Cell::new(resources.parallel),
-        is_compared: Cell::new(false),
         start_time: Cell::new(Duration::ZERO),
         numbered: Cell::new(0),
         early_ends: Cell::new(0),
-        report: RefCell::new(ServiceSearchReport::new(name, &scenario)),
+        report: RefCell::new(ServiceSearchReport::new(name, &scenario, options)),
     };
     let limit = limits.time.unwrap_or(Duration::MAX);
     let mut interrupted = pin!(task::TerminationSignals::install()?.received());
@@ -150,7 +146,7 @@ pub async fn run(
     }
 
     let failures = search.announce_findings();
-    if ending != SearchEnding::Interrupted {
+    if ending != SearchEnding::Interrupted && options.only.is_empty() {
         let repeating = search.measure_rates(failures, started_at + limit);
         until_limit(Box::pin(repeating.map(|done| done.map(|()| ending)))).await?;
     }
@@ -178,8 +174,8 @@ impl Search<'_> {
     async fn run(&self, scenario: Scenario, limits: &SearchLimits) -> Result<SearchEnding, BatchError> {
         let started_at = time::now();
         let baseline = match Box::pin(self.measure(scenario)).await? {
-            Some(first) if !first.defers_comparison() => Box::pin(self.compare(&first)).await?,
-            first => first,
+            Some(first) => Box::pin(self.compare(&first)).await?,
+            None => None,
         };
         let Some(baseline) = baseline else { return Ok(SearchEnding::Failed) };
         self.report.borrow_mut().baseline_time = started_at.elapsed();
@@ -188,20 +184,23 @@ impl Search<'_> {
         let options = self.options;
         let planner = Planner { base: &baseline.scenario, profile: &baseline.summary.profile, options };
         let alone = Planner { base: &baseline.alone.0, profile: &baseline.alone.1, options };
-        let enumerated = planner.enumerate(&alone);
+        let mut enumerated = planner.enumerate(&alone);
         self.report.borrow_mut().plan(&planner, &enumerated, limits.seeds);
-        let mut queue = PlanQueue::new(enumerated, &baseline.scenario, baseline.start_time());
-        if !self.is_compared.get() {
-            queue.put_first(vec![planner.without_fault()]);
+        let is_restricted = !options.only.is_empty();
+        enumerated.retain(|plan| !is_restricted || options.only.iter().any(|name| plan.is_selected_by(name)));
+        let mut error_paths = ErrorPaths::new(planner, enumerated.clone(), &baseline.summary.writes);
+        let mut queue = PlanQueue::new(enumerated, &baseline.scenario, baseline.start_time(), self.parallel_runs());
+        if is_restricted {
+            queue.stop_sharing_runs();
         }
-        let seeds = limits.seeds.or(limits.time.is_none().then_some(SEEDS));
+        let seeds = if is_restricted { Some(0) } else { limits.seeds.or(limits.time.is_none().then_some(SEEDS)) };
         let combinations = (limits.from..).take(seeds.map_or(usize::MAX, |seeds| seeds as usize));
         let mut combinations =
             combinations.map(|seed| planner.combination(seed)).take_while(|plan| !plan.scenario.timeline.is_empty());
 
         self.notify(SearchEvent::Planned);
         loop {
-            let ending = Box::pin(self.run_plans(&baseline, &mut queue, &mut combinations)).await?;
+            let ending = Box::pin(self.run_plans(&mut queue, &mut error_paths, &mut combinations)).await?;
             let has_repeated = Box::pin(self.repeat_suspects(&mut queue)).await?;
             if self.must_stop() {
                 return Ok(SearchEnding::Failed);
@@ -228,14 +227,14 @@ impl Search<'_> {
     /// Runs plans until none is left, or a round shows a failure that would end the search. No run is then under way.
     async fn run_plans(
         &self,
-        baseline: &Baseline,
         queue: &mut PlanQueue,
+        error_paths: &mut ErrorPaths<'_>,
         combinations: &mut dyn Iterator<Item = Plan>,
     ) -> Result<SearchEnding, BatchError> {
-        let overlaps_at = time::now() + baseline.start_time() * ALONE_TIME_IN_STARTS;
         let mut running = FuturesUnordered::new();
         let mut load = HostLoad::new();
         loop {
+            queue.add(error_paths.follow(&mut self.report.borrow_mut()));
             while self.has_room(running.len(), &mut load) {
                 let Some(plans) = self.next_plans(queue, combinations) else { break };
                 running.push(Box::pin(self.play(self.begin(plans))));
@@ -248,7 +247,7 @@ impl Search<'_> {
 
             let (run, last) = finished?;
             let is_decisive = last.as_ref().is_some_and(SearchedRound::is_decisive) && !self.options.keep_going;
-            Box::pin(self.end_run(run, last, baseline, queue)).await;
+            self.end_run(run, last, queue);
             if is_decisive || self.must_stop() {
                 let cut_off: Vec<usize> = self.report.borrow().unfinished.keys().copied().collect();
                 for run in cut_off.into_iter().rev() {
@@ -256,21 +255,17 @@ impl Search<'_> {
                 }
                 return Ok(SearchEnding::Failed);
             }
-
-            let awaits_comparison = !self.is_compared.get() && self.jobs.get() != Some(1) && time::now() >= overlaps_at;
-            if awaits_comparison
-                && queue.waiting().any(|plan| !self.is_late() || self.report.borrow().needs(plan))
-                && Box::pin(self.compare(baseline)).await?.is_none()
-            {
-                return Ok(SearchEnding::Failed);
-            }
         }
+    }
+
+    /// Returns about how many runs are under way at once.
+    fn parallel_runs(&self) -> usize {
+        self.jobs.get().unwrap_or(self.resources.parallel_max.min(2 * task::parallelism()))
     }
 
     /// Returns whether a run may start beside this many.
     fn has_room(&self, running: usize, load: &mut HostLoad) -> bool {
         match self.jobs.get() {
-            _ if !self.is_compared.get() => running == 0,
             Some(jobs) => running < jobs,
             None => running < self.resources.parallel_max && load.has_room(running),
         }
@@ -278,13 +273,14 @@ impl Search<'_> {
 
     /// Takes the plans of the next run. Those without which the search cannot pass come first.
     fn next_plans(&self, queue: &mut PlanQueue, combinations: &mut dyn Iterator<Item = Plan>) -> Option<Vec<Plan>> {
-        let needed = queue.take_run(|plan| self.report.borrow().needs(plan), Duration::MAX);
+        let further_runs = self.parallel_runs().saturating_sub(self.report.borrow().unfinished.len() + 1);
+        let needed = queue.take_run(|plan| self.report.borrow().needs(plan), Duration::MAX, further_runs);
         if needed.is_some() || self.is_late() {
             return needed;
         }
 
         let time_left = self.last_start.map_or(Duration::MAX, |last| last - time::now());
-        let mut further = || queue.take_run(|_| true, time_left);
+        let mut further = || queue.take_run(|_| true, time_left, 0);
         let mut combination = || combinations.next().map(|plan| vec![plan]);
         // One run in three is a combination, so that they are reached.
         if self.numbered.get().is_multiple_of(3) {
@@ -328,7 +324,8 @@ impl Search<'_> {
         if let Some(summary) = &done.outcome.service {
             self.enter_passed(run, &summary.earlier_rounds);
         }
-        Ok((run, self.report.borrow().last_round(run, done, started_at.elapsed())))
+        let last = self.report.borrow().last_round(run, done, started_at.elapsed());
+        Ok((run, last.map(|round| self.apply_waivers(round))))
     }
 
     fn show_round(&self, run: usize, activity: &str) {
@@ -344,27 +341,25 @@ impl Search<'_> {
         let entered = self.report.borrow().unfinished[&run].passed.len();
         for passed in rounds.iter().skip(entered) {
             self.report.borrow_mut().enter_passed(run, passed.clone());
-            if let Some(round) = self.report.borrow().rounds.last().filter(|round| round.stage.is_some()) {
+            if let Some(round) = self.report.borrow().rounds.last() {
                 self.notify(SearchEvent::Finished(round));
             }
         }
     }
 
     /// Enters the last round of a run from the queue.
-    async fn end_run(&self, run: usize, last: Option<SearchedRound>, baseline: &Baseline, queue: &mut PlanQueue) {
+    fn end_run(&self, run: usize, last: Option<SearchedRound>, queue: &mut PlanQueue) {
         let plans = self.report.borrow().unfinished[&run].plans.clone();
         let has_last = last.is_some();
         if let Some(round) = last {
-            if round.stage.is_some() {
-                self.notify(SearchEvent::Finished(&round));
-            }
-            if round.earlier + 1 < plans.len() && round.inconclusive.is_none() && round.done.outcome.has_passed() {
+            self.notify(SearchEvent::Finished(&round));
+            let has_passed =
+                round.inconclusive.is_none() && round.accepted.is_none() && round.done.outcome.has_passed();
+            if round.earlier + 1 < plans.len() && has_passed {
                 self.note_early_end(queue);
             }
 
-            if round.stage.is_none() && !baseline.agrees_with(&round) {
-                Box::pin(self.conclude_difference(round, baseline)).await;
-            } else if round.stage.is_some() && plans.len() > 1 && round.blames_service() {
+            if plans.len() > 1 && round.blames_service() {
                 let plans = plans[..=round.earlier].to_vec();
                 self.report.borrow_mut().suspects.push(Suspect { round, plans, is_repeated: false });
             } else {
@@ -430,7 +425,17 @@ impl Search<'_> {
         let done = self.runner.follow(&scenario, options, on_status).await?;
         self.report.borrow_mut().unfinished.remove(&run);
         let earlier = done.outcome.service.as_ref().map_or(0, |summary| summary.earlier_rounds.len());
-        Ok(SearchedRound::new((run, earlier), (scenario, plan), done, started_at.elapsed()))
+        Ok(self.apply_waivers(SearchedRound::new((run, earlier), (scenario, plan), done, started_at.elapsed())))
+    }
+
+    /// Lets a round pass if the user has accepted what it shows. Only the first such round keeps its directory.
+    fn apply_waivers(&self, mut round: SearchedRound) -> SearchedRound {
+        round.accept(&self.options.accept);
+        let is_alike = |other: &SearchedRound| other.accepted_id() == round.accepted_id();
+        if round.accepted.is_some() && self.report.borrow().rounds.iter().any(is_alike) {
+            self.discard_folder(&round);
+        }
+        round
     }
 
     /// Reports what each cause of a failure or of pending input looks like, and returns the rounds of the failures.

@@ -66,7 +66,7 @@ impl SimCluster {
             Measure::NextProducerIds => transactions().map(|_| ledger.transactions.next_producer_ids as i64)?,
             Measure::Requests(_) | Measure::Responses(_) => self.messages(measure).count as i64,
             Measure::Reached(point) => self.shared.borrow().coverage.count(point) as i64,
-            Measure::Carrying { .. } | Measure::Calls(_) => return None,
+            Measure::Carrying { .. } | Measure::Calls(_) | Measure::Exposed(_) => return None,
         })
     }
 

@@ -1,6 +1,6 @@
 //! Pure. Conditions on the cluster state that a timeline step can wait for: `high_watermark(orders-0) >= 400`,
 //! `leader_epoch(orders-0) >= 3`, `isr(orders-0) <= 2`, `transaction_records(PrepareCommit) changes`,
-//! `requests(EndTxn) >= 3`, `requests(Produce) has 7`, `reached(the ISR shrank) grows by 2`.
+//! `requests(EndTxn) >= 3`, `requests(Produce) has 7`, `exposed(inputs) >= 1`, `reached(the ISR shrank) grows by 2`.
 
 use crate::{CountedCalls, api_name, as_text::serde_as_text, error::unknown, selector::parse_partition};
 use client::PartitionName;
@@ -41,8 +41,19 @@ pub enum Measure {
     },
     /// The number of a service's requests outside Kafka, or of their responses.
     Calls(CountedCalls),
+    /// The number of inputs that a service has finished in this way, although a fault keeps their output from being stored.
+    Exposed(Exposure),
     /// The number of times that brokers and controllers have reached a coverage point.
     Reached(AwaitedPoint),
+}
+
+/// How a service has finished an input, so that it may not get that input again after a crash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exposure {
+    /// It has committed the input, or has answered it with a 2xx status.
+    Inputs,
+    /// It has read the input from its database, has tried to send it, and has then changed or deleted a row.
+    Rows,
 }
 
 /// The coverage point that a condition waits for.
@@ -81,7 +92,7 @@ impl Measure {
         match self {
             Self::HighWatermark(tp) | Self::LeaderEpoch(tp) | Self::Isr(tp) | Self::PartitionEpoch(tp) => Some(tp),
             Self::TransactionRecords(_) | Self::NextProducerIds | Self::Requests(_) | Self::Responses(_) => None,
-            Self::Carrying { .. } | Self::Calls(_) | Self::Reached(_) => None,
+            Self::Carrying { .. } | Self::Calls(_) | Self::Exposed(_) | Self::Reached(_) => None,
         }
     }
 
@@ -99,9 +110,9 @@ impl Measure {
         if let Self::Calls(counted) = self { Some(counted) } else { None }
     }
 
-    /// Returns whether the value counts requests or responses, in Kafka or outside it.
+    /// Returns whether the value follows from the requests and responses of clients, in Kafka or outside it.
     pub fn counts_messages(&self) -> bool {
-        self.api().is_some() || self.calls().is_some()
+        self.api().is_some() || matches!(self, Self::Calls(_) | Self::Exposed(_))
     }
 
     /// Returns the number of the input record that the counted messages must carry.
@@ -123,6 +134,8 @@ impl Measure {
             Self::Responses(key) | Self::Carrying { api: key, .. } => write!(f, "responses({})", api_name(*key)),
             Self::Calls(counted) if counted.counts_responses => write!(f, "responses({})", counted.api),
             Self::Calls(counted) => write!(f, "requests({})", counted.api),
+            Self::Exposed(Exposure::Inputs) => f.write_str("exposed(inputs)"),
+            Self::Exposed(Exposure::Rows) => f.write_str("exposed(rows)"),
             Self::Reached(AwaitedPoint::Named(name)) => write!(f, "reached({name})"),
             Self::Reached(AwaitedPoint::New) => write!(f, "reached({NEW_POINT})"),
         }
@@ -138,7 +151,7 @@ impl Measure {
     }
 
     fn parse(name: &str, argument: &str) -> Result<Self, String> {
-        const NAMES: [&str; 8] = [
+        const NAMES: [&str; 9] = [
             "high_watermark",
             "leader_epoch",
             "isr",
@@ -146,6 +159,7 @@ impl Measure {
             "transaction_records",
             "requests",
             "responses",
+            "exposed",
             "reached",
         ];
         if let Some(calls) = Self::parse_calls(name, argument, None) {
@@ -161,6 +175,9 @@ impl Measure {
         match name {
             "requests" => api().map(Self::Requests),
             "responses" => api().map(Self::Responses),
+            "exposed" if argument == "inputs" => Ok(Self::Exposed(Exposure::Inputs)),
+            "exposed" if argument == "rows" => Ok(Self::Exposed(Exposure::Rows)),
+            "exposed" => Err(format!("'{argument}' cannot be exposed: write exposed(inputs) or exposed(rows)")),
             "reached" if argument == NEW_POINT => Ok(Self::Reached(AwaitedPoint::New)),
             "reached" => Ok(Self::Reached(AwaitedPoint::Named(argument.into()))),
             "high_watermark" => tp().map(Self::HighWatermark),
@@ -296,6 +313,8 @@ mod tests {
             "responses(ShareFetch) has 7",
             "requests(Webhook) >= 1",
             "responses(Http) has 7",
+            "exposed(inputs) >= 1",
+            "exposed(rows) >= 1",
             "requests(Database2 INSERT orders) has 3, 2 times",
             "reached(the ISR shrank) changes",
             "reached(a new point) changes",

@@ -135,8 +135,9 @@ impl Scenario {
         }
         self.check_calls_of_step(step)?;
         let Some(service) = self.service() else {
-            let has_record = step.measures().any(|measure| matches!(measure, Measure::Carrying { .. }));
-            let needs_service = has_record || step.fault_spec().is_some_and(FaultSpec::needs_service);
+            let is_of_input =
+                step.measures().any(|measure| matches!(measure, Measure::Carrying { .. } | Measure::Exposed(_)));
+            let needs_service = is_of_input || step.fault_spec().is_some_and(FaultSpec::needs_service);
             let message = "this step needs a program under test: add a [[workload]] of kind \"service\"";
             return if needs_service { fail("fault", message) } else { Ok(()) };
         };

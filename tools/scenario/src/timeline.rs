@@ -41,8 +41,8 @@ pub struct TimelineStep {
     /// `isr(orders-0) <= 2`, `leader_epoch(orders-0) changes`, `transaction_records(PrepareCommit) changes`,
     /// `requests(EndTxn) >= 3`, `responses(JoinGroup) changes`. With the last two, a client fault without `node` hits
     /// the client that sent or received the latest such message. With a service they count only its messages about the input,
-    /// and the
-    /// step happens before the message arrives; `requests(Produce) has 7` waits for the output of the record `gr-000007`.
+    /// and the step happens before the message arrives; `requests(Produce) has 7` waits for the output of the record
+    /// `gr-000007`, and `exposed(inputs) >= 1` until the service has finished an input whose output a fault keeps back.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub when: Option<StepCondition>,

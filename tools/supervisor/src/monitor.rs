@@ -142,7 +142,7 @@ impl ObservedCluster {
             Measure::Isr(tp) => self.partition(tp).map(|view| view.isr.len() as i64),
             Measure::PartitionEpoch(_) | Measure::TransactionRecords(_) | Measure::NextProducerIds => None,
             Measure::Requests(_) | Measure::Responses(_) | Measure::Carrying { .. } | Measure::Calls(_) => None,
-            Measure::Reached(_) => None,
+            Measure::Exposed(_) | Measure::Reached(_) => None,
         }
     }
 

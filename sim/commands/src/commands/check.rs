@@ -312,7 +312,7 @@ impl CheckArgs {
     }
 }
 
-fn waiver(question: &str, reason: &str) -> Waiver {
+pub(super) fn waiver(question: &str, reason: &str) -> Waiver {
     let (id, value) = question.split_once('=').unwrap_or((question, ""));
     Waiver { id: id.into(), value: value.into(), reason: reason.into() }
 }

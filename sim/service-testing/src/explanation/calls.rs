@@ -8,7 +8,6 @@ use super::{
 };
 use crate::journal::{Call, Entry, EntryKind, ExchangeStage};
 use scenario::{EFFECTS, Peer, WEBHOOK};
-use sim::external::CallEffect;
 
 // A broker cannot tell an automatic commit from one that the service has asked for.
 pub const AWAIT_CALL: &str = "Turn off auto-commit if it is on, and commit a record only when its call has succeeded.";
@@ -37,14 +36,10 @@ pub(super) fn describe_call(call: &Call) -> String {
     }
 }
 
-fn has_lasted(call: &Call) -> bool {
-    matches!(call.api.peer, Peer::Database(_)) && call.effect == CallEffect::Commits && call.has_succeeded()
-}
-
 /// Returns whether a call may have taken a row out of an outbox.
 fn retires_row(call: &Call) -> bool {
     let changes_rows = ["UPDATE", "DELETE"].iter().any(|verb| call.api.operation.contains(verb));
-    has_lasted(call) && (changes_rows || !call.returned.is_empty())
+    call.has_lasted() && (changes_rows || !call.returned.is_empty())
 }
 
 impl Evidence<'_> {
@@ -150,7 +145,7 @@ impl Evidence<'_> {
 
     /// Explains the loss of a record whose database write has lasted: the two writes were not atomic.
     fn why_only_stored(&self, id: &str, destination: &str) -> Option<Cause> {
-        let (entry, stored) = self.calls_for(id).into_iter().find(|(_, call)| has_lasted(call))?;
+        let (entry, stored) = self.calls_for(id).into_iter().find(|(_, call)| call.has_lasted())?;
         let text = format!("{} took effect for {id}, but its output never reached {}.", stored.api, place(destination));
 
         if let Some(submission) = self.journal.submissions.get(id) {

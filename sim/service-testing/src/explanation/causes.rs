@@ -84,6 +84,9 @@ impl Evidence<'_> {
     }
 
     fn why_lost(&self, id: &str) -> Cause {
+        if let Some(cause) = self.why_dead_letter_is_missing(id) {
+            return cause;
+        }
         if let Some(handover) = self.last_handover(id) {
             let of_write = self.why_write_vanished(id).or_else(|| self.why_write_was_given_up(id));
             return of_write.unwrap_or_else(|| self.why_lost_after(id, handover).about(&handover.tp.topic));
@@ -96,6 +99,20 @@ impl Evidence<'_> {
             Some(submission) => self.why_submission_was_lost(id, submission),
             None => self.why_write_was_given_up(id).unwrap_or_else(|| self.why_unwritten(id)),
         }
+    }
+
+    /// Explains the loss of an input whose dead letter the service has tried to write, in vain.
+    fn why_dead_letter_is_missing(&self, id: &str) -> Option<Cause> {
+        let is_dead_letter = |part: &Part| self.service.dead_letter.iter().any(|topic| **topic == *part.tp.topic);
+        let (_, exchange, part) = self.journal.writes_of(id).rfind(|(.., part)| is_dead_letter(part))?;
+        if exchange.has_accepted(part) {
+            return None;
+        }
+
+        let result = part.error.map_or("was not stored".into(), |error| format!("failed with {}", error.name()));
+        let text = format!("The dead letter of {id} {result}, and the service finished that input all the same.");
+        let cure = "Wait for the result of a dead letter as for any output, and after a failure retry or exit.";
+        Some(cured(text, cure).about(&part.tp.topic))
     }
 
     /// Returns whether the service reads an input without any group.

@@ -2,33 +2,42 @@
 
 use super::{
     Evidence,
-    causes::{Cause, uncured},
+    causes::{Cause, cured, uncured},
     listed,
 };
+use crate::oracle::Waiting;
 use protocol::wording::{counted_as, plural};
 
 const HIDDEN_OUTPUT: &str =
     "A transaction stays open, or an output partition cannot be read. The service or its client library may hang.";
+const LIST_PENDING: &str = "List the rows that still wait, and leave out those that are sent or given up, as in --pending \
+                            'psql \"{database}\" -Atc \"SELECT payload FROM outbox WHERE NOT done\"'.";
 
 impl Evidence<'_> {
     /// Returns the pending input as a clause and as a sentence, and the id whose requests are worth listing.
     pub(super) fn describe_pending(&self) -> (String, String, Option<&str>) {
         let pending = self.comparison.pending(self.journal);
         let first_unsent = self.comparison.unsent.first_key_value();
+        let id = first_unsent.map(|(id, _)| id.as_str());
+        let verb = plural(pending.len(), "is", "are");
         let state = match first_unsent {
-            Some((_, table)) if self.comparison.unsent.len() == pending.len() => format!("in the table '{table}'"),
-            Some((_, table)) => format!("uncommitted or in the table '{table}'"),
-            None => "uncommitted".into(),
+            Some((_, Waiting::InTable(table))) => {
+                let count = counted_as(pending.len(), "output was", "outputs were");
+                let what = format!("{count} missing, and may wait in the table '{table}' or be lost: write --pending");
+                let records = format!("{} {verb} either waiting in the table '{table}', or lost.", listed(pending));
+                return (what, records, id);
+            }
+            Some(_) if self.comparison.unsent.len() == pending.len() => "listed by --pending",
+            Some(_) => "uncommitted or listed by --pending",
+            None => "uncommitted",
         };
         let what = format!("{} still {state}", counted_as(pending.len(), "record was", "records were"));
-        let verb = plural(pending.len(), "is", "are");
-        let records = format!("{} {verb} not lost, but still {state}.", listed(pending));
-        (what, records, first_unsent.map(|(id, _)| id.as_str()))
+        (what, format!("{} {verb} not lost, but still {state}.", listed(pending)), id)
     }
 
     pub(super) fn why_pending(&self) -> Cause {
-        if let Some((id, table)) = self.comparison.unsent.first_key_value() {
-            return self.why_unsent(id, table).about(table);
+        if let Some((id, waiting)) = self.comparison.unsent.first_key_value() {
+            return self.why_unsent(id, waiting);
         }
         if self.observation.is_partial {
             return uncured(HIDDEN_OUTPUT);
@@ -51,18 +60,25 @@ impl Evidence<'_> {
         )
     }
 
-    fn why_unsent(&self, id: &str, table: &str) -> Cause {
+    fn why_unsent(&self, id: &str, waiting: &Waiting) -> Cause {
         let was_read = self.journal.calls().any(|(_, call)| call.returned.iter().any(|own| own == id));
-        uncured(match was_read {
-            true => format!(
-                "The service read {id} from '{table}', and has neither sent nor finished that row. It has probably \
-                 claimed it. See that it takes such rows up again when their claim expires."
-            ),
-            false => format!(
-                "The service sends the rows of '{table}', but has not read that of {id}. The row may be claimed or not \
-                 due yet, or the relay may have skipped it or stopped."
-            ),
-        })
+        match waiting {
+            Waiting::InTable(table) => {
+                let text = format!(
+                    "The service polls '{table}', where {id} has a row. Its statements do not show whether that row \
+                     is claimed, is not due yet, or has been given up, or whether the relay has stopped."
+                );
+                cured(text, LIST_PENDING).about(table)
+            }
+            Waiting::Listed if was_read => uncured(format!(
+                "The service read the row of {id}, and has not sent it since. It may have claimed or postponed the row, \
+                 or the relay may have stopped."
+            )),
+            Waiting::Listed => uncured(format!(
+                "The service has not been seen to read the row of {id}. The row may not be due yet, or the relay may \
+                 have skipped it or stopped."
+            )),
+        }
     }
 
     pub(super) fn why_stalled(&self) -> Cause {
@@ -73,8 +89,8 @@ impl Evidence<'_> {
         if self.observation.is_partial {
             return uncured(HIDDEN_OUTPUT);
         }
-        if let Some((id, table)) = self.comparison.unsent.first_key_value() {
-            return self.why_unsent(id, table).about(table);
+        if let Some((id, waiting)) = self.comparison.unsent.first_key_value() {
+            return self.why_unsent(id, waiting);
         }
         uncured(if self.comparison.unfinished(self.journal).is_empty() {
             "The service has processed all its input, but it keeps writing, or has not committed."

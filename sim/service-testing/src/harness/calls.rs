@@ -1,13 +1,14 @@
 //! Counts, holds and fails the calls of a service, as `connection` does its Kafka requests.
 //!
 //! The code for a peer passes each request to [`Shared::begin_call`] and each response to [`Shared::end_call`], and does
-//! what they return. Calls before the start of the timeline, such as migrations, pass unrecorded.
+//! what they return. Calls before the start of the timeline, such as migrations, get no entry in the journal.
 
 use super::{Shared, State, now};
 use crate::{
     database::RowChange,
     input,
     journal::{Call, EntryKind, ExchangeStage, Process},
+    oracle::OVERDUE_AFTER,
 };
 use runtime::time;
 use scenario::{CallApi, CountedCalls, Peer, Scenario, TimeSpan, TimelineStep, condition::Measure, fault::FaultKind};
@@ -23,6 +24,11 @@ pub enum Refusal {
 }
 
 impl Refusal {
+    /// Returns whether no retry cures it: a status of the 4xx class, except a timeout or a rate limit (RFC 9110, 6585).
+    fn is_permanent(self) -> bool {
+        matches!(self, Self::Status(status @ 400..500) if ![408, 429].contains(&status))
+    }
+
     fn describe(self) -> String {
         match self {
             Self::Cut => "a closed connection".into(),
@@ -88,6 +94,12 @@ impl CallFault {
     fn is_outage_under_way(&self) -> bool {
         matches!(self.action, CallAction::Refuse(..)) && self.first_hit_at.is_some() && self.is_active()
     }
+
+    /// Returns whether it is keeping calls back for so long that a client may give them up, as in an outage.
+    fn is_long_hold_under_way(&self) -> bool {
+        let is_long = matches!(self.action, CallAction::Hold(_, delay) if delay >= OVERDUE_AFTER);
+        is_long && self.first_hit_at.is_some() && self.is_active()
+    }
 }
 
 /// The value of one condition of the timeline.
@@ -149,7 +161,11 @@ impl CallSteps {
     }
 
     pub fn is_in_outage(&self) -> bool {
-        self.faults.iter().any(CallFault::is_outage_under_way)
+        self.faults.iter().any(|fault| fault.is_outage_under_way() || fault.is_long_hold_under_way())
+    }
+
+    pub fn is_long_hold(&self, id: usize) -> bool {
+        self.faults.iter().any(|fault| fault.id == id && fault.is_long_hold_under_way())
     }
 }
 
@@ -234,8 +250,11 @@ impl State {
             };
             self.journal.add(now(), process, EntryKind::Hit(name, effect));
         }
-        if !matches!(fault.action, CallAction::Hold(..)) {
+        // One transient error is no reason to stop working.
+        if matches!(fault.action, CallAction::Refuse(refusal, lasts) if refusal.is_permanent() || !lasts.is_zero()) {
             self.may_stop.insert(process);
+        }
+        if !matches!(fault.action, CallAction::Hold(..)) {
             self.journal.progress(now());
         }
         Some((index, fault.action))
@@ -249,6 +268,7 @@ impl Shared {
     /// A fault refuses it, or its process has ended.
     pub(super) async fn begin_call(&self, process: Process, call: Call) -> Result<OpenCall, Refusal> {
         if self.state.lock().began_at.is_none() {
+            self.state.lock().journal.note_call_of_start(&call);
             return Ok(OpenCall { entry: None });
         }
         let entry = self.state.lock().journal.add(now(), process, EntryKind::Call(call));
@@ -326,5 +346,40 @@ impl Shared {
             drop(self.gate.lock().await);
         }
         self.until(|state| state.instances[process.instance].paused_by.is_none().then_some(())).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use runtime::task::block_on_real;
+    use scenario::InjectedError;
+    use sim::external::CallEffect;
+
+    #[test]
+    fn process_may_stop_after_an_outage_or_a_permanent_error_but_not_after_one_transient_error() {
+        for (fault, status, seconds, may_stop) in [
+            (FaultKind::RejectRequest, None, None, false),
+            (FaultKind::LoseResponse, None, None, false),
+            (FaultKind::RejectRequest, Some(500), None, false),
+            (FaultKind::RejectRequest, Some(429), None, false),
+            (FaultKind::RejectRequest, Some(403), None, true),
+            (FaultKind::RejectRequest, None, Some(15), true),
+        ] {
+            let api: CallApi = "Webhook POST".parse().unwrap();
+            let step = TimelineStep {
+                fault: Some(fault),
+                error: status.map(InjectedError::Status),
+                duration: seconds.map(|seconds| TimeSpan::millis(1_000 * seconds)),
+                ..TimelineStep::default()
+            };
+            let mut state = State::default();
+            state.inject_call_fault(api.clone(), 0, &step, None);
+            let call = EntryKind::Call(Call::new(api, CallEffect::Commits, Vec::new()));
+            let entry = state.journal.add(Duration::ZERO, Process::default(), call);
+
+            assert!(block_on_real(async { state.strike_call(entry, |_| true) }).is_some());
+            assert_eq!(!state.may_stop.is_empty(), may_stop, "{fault}, {status:?}, {seconds:?}");
+        }
     }
 }

@@ -4,6 +4,7 @@ use super::{Shared, State, instance::InstanceAction, now};
 use crate::{
     gateway::{HostCommand, ProcessSignal, TOOLS},
     journal::Process,
+    oracle::OVERDUE_AFTER,
 };
 use protocol::api::{self, Api, ApiKey};
 use proxy::{
@@ -13,6 +14,7 @@ use proxy::{
 };
 use scenario::{
     ErrorClaim, NodeSelector, TimeSpan, TimelineStep, WorkloadKind,
+    condition::Measure,
     fault::{FaultKind, ProcessEffect, TargetKind},
 };
 use sim::external::StartedFault;
@@ -70,6 +72,13 @@ pub struct Hold {
     has_fired: bool,
 }
 
+impl Hold {
+    /// Returns whether it is keeping messages back for so long that a client may give them up, as in an outage.
+    fn is_outage_under_way(&self) -> bool {
+        self.has_fired && !self.has_ended && !self.outlives_process && self.delay >= OVERDUE_AFTER
+    }
+}
+
 /// A fault that waits for a message.
 pub struct ArmedFault {
     step: usize,
@@ -97,6 +106,9 @@ impl State {
         let hold = self.holds.iter_mut().filter(applies).max_by_key(|hold| hold.delay)?;
         if !std::mem::replace(&mut hold.has_fired, true) {
             self.journal.hit(now(), message.process, (message.api, message.entry), "is delayed".into());
+        }
+        if let Some(exchange) = message.entry.and_then(|entry| self.journal.exchange_mut(entry)) {
+            exchange.is_hit |= message.api.key == api::PRODUCE;
         }
         Some((hold.fault, hold.delay))
     }
@@ -160,7 +172,9 @@ impl State {
     }
 
     pub(super) fn is_in_outage(&self) -> bool {
-        self.armed.iter().any(|armed| armed.hit.is_some() && !armed.is_over()) || self.calls.is_in_outage()
+        self.armed.iter().any(|armed| armed.hit.is_some() && !armed.is_over())
+            || self.holds.iter().any(Hold::is_outage_under_way)
+            || self.calls.is_in_outage()
     }
 
     /// Returns whether a process was still sending its writes in the last quarter of an outage, and has survived it.
@@ -186,6 +200,7 @@ impl Shared {
             Some(NodeSelector::Service(number)) => Some(number as usize),
             _ => step.when.as_ref().and_then(|when| match state.calls.counter(&when.measure) {
                 Some(counter) => counter.latest_instance,
+                None if matches!(when.measure, Measure::Exposed(_)) => state.journal.last_hit_instance(),
                 None => state.traffic.sender(&when.measure),
             }),
         };
@@ -284,6 +299,12 @@ impl Shared {
     }
 
     pub(super) fn end_fault(&self, state: &mut State, fault: usize) {
+        let ends_outage = state.holds.iter().any(|hold| hold.fault == fault && hold.is_outage_under_way());
+        if ends_outage || state.calls.is_long_hold(fault) {
+            let journal = &state.journal;
+            state.may_stop.extend(journal.instances.keys().map(|instance| journal.process_of(*instance)));
+        }
+
         state.calls.end_fault(fault);
         for hold in state.holds.iter_mut().filter(|hold| hold.fault == fault) {
             hold.has_ended = true;

@@ -57,6 +57,7 @@ async fn play_rounds(shared: &Shared, cluster: &Cluster) {
             outcomes: result.outcomes,
             warnings: result.summary.warnings.clone(),
             has_outlasted_outage: result.summary.has_outlasted_outage,
+            writes: result.summary.writes.clone(),
             ..PassedRound::default()
         };
         shared.update(|state| state.result = Some(result));
@@ -191,6 +192,7 @@ async fn settle(shared: &Shared, cluster: &Cluster) -> ServiceResult {
         let mut state = shared.state.lock();
         let comparison = Comparison::new(&shared.scenario, &state.journal, &observation);
         let needed = comparison.quiet_needed(&shared.scenario, &state.journal, &observation);
+        state.journal.expects_row |= comparison.expects_row();
         // The proxy does not see side effects.
         let seen = (comparison.counts.get(EFFECTS).cloned(), observation.tool_failure.is_some());
         if earlier.replace(seen.clone()).is_some_and(|earlier| earlier != seen) {
@@ -300,6 +302,11 @@ impl Shared {
                 format!("its record {id} is not in the run without faults: let it send the lines of $GREGOR_INPUT");
             return unusable(Problem::stated(why));
         }
+        if let Some(line) = observation.unknown_pending.as_ref().filter(|_| !comparison.lost.is_empty()) {
+            return unusable(Problem::stated(format!(
+                "--pending prints '{line}', which has the id of no input: print only the waiting rows, each with its id"
+            )));
+        }
         if journal.reads_file() && !observation.is_partial {
             // Without offsets, nothing tells a record that the service has dropped from one that it still has.
             comparison.lost.append(&mut comparison.unprocessed);
@@ -369,6 +376,7 @@ impl Shared {
                 profile,
                 wait_seconds: wait.as_secs_f64(),
                 has_outlasted_outage: state.has_outlasted_outage(),
+                writes: journal.write_kinds(),
                 counts: comparison.counts,
                 contents: if scenario.timeline.is_empty() {
                     oracle::contents::comparable(&self.service, &observation.outputs)

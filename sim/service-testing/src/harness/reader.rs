@@ -15,7 +15,7 @@ use scenario::{DeliverySemantics, EFFECTS, ServiceWorkload};
 use serde_json::json;
 use std::time::Duration;
 
-/// How long `setup`, `effects` or `check` may run.
+/// How long `setup`, `effects`, `pending` or `check` may run.
 const TOOL_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a read of the output may make no progress.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -76,6 +76,13 @@ impl Shared {
     /// Reads everything from the beginning, because a fault may have removed what an earlier read has seen.
     pub(super) async fn observe(&self, cluster: &Cluster) -> Observation {
         let mut observation = Observation::default();
+        // This comes first, so that a row which is sent meanwhile is in the list or among the outputs.
+        if !self.service.pending.is_empty() {
+            match self.run_tool("pending", &self.service.pending, String::new()).await {
+                Ok(lines) => self.add_pending(&lines, &mut observation),
+                Err(failure) => observation.tool_failure = Some(failure),
+            }
+        }
         observation.is_partial = Box::pin(self.read_topics(cluster, &mut observation)).await != Some(true);
         if let Some(why) = observation.undecodable.take() {
             self.update(|state| state.give_up(why));
@@ -100,6 +107,19 @@ impl Shared {
             observation.tool_failure = self.run_tool("check", &self.service.check, stdin).await.err();
         }
         observation
+    }
+
+    fn add_pending(&self, lines: &str, observation: &mut Observation) {
+        let mut pending = SortedSet::new();
+        for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
+            let Output { mut ids, values, .. } = self.effect(line);
+            ids.extend(self.state.lock().journal.made_ids.inputs_in(&values, ""));
+            if ids.is_empty() {
+                observation.unknown_pending.get_or_insert_with(|| line.to_owned());
+            }
+            pending.extend(ids);
+        }
+        observation.pending = Some(pending);
     }
 
     /// Finds the inputs of the outputs that have only the service's ids. The error says why that is impossible.

@@ -93,6 +93,7 @@ impl State {
         self.calls.end_round();
         self.may_have_stopped_earlier.append(&mut self.may_stop);
         self.journal.had_overdue_request = false;
+        self.journal.expects_row = false;
         self.journal.restarted_at = None;
         self.journal.outage_ends_at = self.journal.outage_ends_at.min(now());
         self.must_finish = false;

@@ -183,10 +183,6 @@ impl Traffic {
         *counted = (counted.0 + 1, instance);
         let ids = exchange.into_iter().flat_map(|exchange| &exchange.parts).flat_map(|part| &part.ids);
         self.carried.extend(ids.map(|id| (api, id.clone())));
-        if self.count(&Measure::Requests(api::PRODUCE)) < 2 {
-            self.profile.commits_before_second_produce = self.count(&Measure::Responses(api::OFFSET_COMMIT))
-                + self.count(&Measure::Responses(api::SHARE_ACKNOWLEDGE));
-        }
         if (direction, api) == (Direction::Request, api::PRODUCE)
             && self.profile.produced_partitions.len() < PROFILED_REQUESTS
         {

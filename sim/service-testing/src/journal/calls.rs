@@ -8,7 +8,7 @@ use sim::external::{CallEffect, CallProfile};
 use std::time::Duration;
 
 /// A call without ids that comes this long after the last sign of work is a timer's, and has nothing to do with the input.
-const IDLE_AFTER: Duration = Duration::from_millis(250);
+pub(super) const IDLE_AFTER: Duration = Duration::from_millis(250);
 
 /// One request outside Kafka, and its response.
 #[derive(Clone, Debug)]
@@ -54,6 +54,11 @@ impl Call {
     fn may_claim_rows(&self) -> bool {
         let takes_records = self.effect != CallEffect::Reads && !self.returned.is_empty();
         self.api.operation.contains("UPDATE") || (takes_records && !self.api.operation.contains("DELETE"))
+    }
+
+    /// Returns whether it has changed a database for good.
+    pub fn has_lasted(&self) -> bool {
+        matches!(self.api.peer, Peer::Database(_)) && self.effect == CallEffect::Commits && self.has_succeeded()
     }
 
     /// Returns whether the peer has responded without an error. The service may not have learned of that.

@@ -1,31 +1,36 @@
-//! Pure. Finds the tables that a service polls and sends from, and the inputs whose rows may still wait in them.
+//! Pure. Finds the tables that a service polls, and the inputs that still have a row in them.
 //!
-//! gregor does not query the database. The statements do not say which rows they change, because they use the table's
-//! own keys, and an UPDATE that claims a row looks like one that marks it as sent. But the server says how many rows
-//! each has changed. If all the rows that a relay has read are deleted, or all are updated equally often, it has
-//! treated the unsent rows like the sent ones, and will not come back to them.
-//!
-//! So a row that is updated after a failed send counts as finished, even if that only postpones the next attempt.
+//! gregor does not query the database. An UPDATE that postpones a row looks like one that marks it as sent or gives it up,
+//! so the traffic shows only whether a row exists. A DELETE does not say which rows it removes either, because it uses the
+//! table's own keys, but the server says how many. If those are as many as the relay has taken, none of them is left.
 
-use super::{Call, EntryKind, Journal};
+use super::{Call, Entry, EntryKind, Journal, calls::IDLE_AFTER};
 use collections::{SortedMap, SortedSet};
 use protocol::api;
 use scenario::Peer;
 use sim::external::CallEffect;
+use std::time::Duration;
 
 /// A table with its database.
 type TableName<'a> = (Peer, &'a str);
 
+/// Why the service may come back to a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowState<'a> {
+    /// It polls the table with this name.
+    Polled(&'a str),
+    /// It has read the table once, when it started. A periodic job may do so again.
+    ReadAtStart,
+}
+
 /// What the traffic shows about one table.
 #[derive(Default)]
 struct Table<'a> {
-    /// The statements that have succeeded.
-    statements: Vec<&'a Call>,
-    /// The index of the entry that has first returned each id.
-    first_reads: SortedMap<&'a String, usize>,
+    statements: Vec<(&'a Entry, &'a Call)>,
+    /// The ids that its statements have returned.
+    read: SortedSet<&'a String>,
     /// The ids and the number of rows of each committed INSERT.
     inserts: Vec<(&'a [String], u64)>,
-    updated_rows: u64,
     deleted_rows: u64,
 }
 
@@ -37,21 +42,16 @@ fn verb_and_table(operation: &str) -> Option<(&str, &str)> {
 
 impl<'a> Table<'a> {
     /// Returns whether the service looks for rows when there are none. One that reads back a new row always finds it.
-    fn is_polled(&self) -> bool {
-        let is_empty = |call: &Call| call.all_ids().next().is_none();
-        let reads: SortedSet<_> =
-            self.statements.iter().filter(|call| !call.returned.is_empty()).map(|call| &call.api).collect();
-        let has_empty_read = self.statements.iter().any(|call| is_empty(call) && reads.contains(&call.api));
-        // A poll may return only keys, by which another statement then reads the rows.
+    /// It has had no work since `idle_from`.
+    fn is_polled(&self, idle_from: Duration) -> bool {
+        let is_empty = |call: &Call| call.has_succeeded() && call.all_ids().next().is_none();
+        let calls = Vec::from_iter(self.statements.iter().map(|(_, call)| *call));
+        let reads: SortedSet<_> = calls.iter().filter(|call| !call.returned.is_empty()).map(|call| &call.api).collect();
+        let has_empty_read = calls.iter().any(|call| is_empty(call) && reads.contains(&call.api));
+        // A poll may return only keys, or only rows that are overdue.
         let is_repeated = |pair: &[&Call]| pair[0].api == pair[1].api && is_empty(pair[0]) && is_empty(pair[1]);
-        has_empty_read || self.statements.windows(2).any(is_repeated)
-    }
-
-    /// Returns whether most of the ids that were both read and sent were sent after they were read.
-    fn is_sent_from(&self, last_sends: &SortedMap<&String, usize>) -> bool {
-        let sent = self.first_reads.iter().filter_map(|(id, read)| Some((*read, *last_sends.get(*id)?)));
-        let (after, before): (Vec<_>, Vec<_>) = sent.partition(|(read, send)| read < send);
-        after.len() > before.len()
+        let has_idle_read = self.statements.iter().any(|(entry, call)| entry.at > idle_from && call.ids.is_empty());
+        has_empty_read || has_idle_read || calls.windows(2).any(is_repeated)
     }
 
     /// Returns the number of rows with these ids. An input may have several.
@@ -60,83 +60,83 @@ impl<'a> Table<'a> {
         own.map(|(_, rows)| rows).sum::<u64>().max(ids.len() as u64)
     }
 
-    /// Returns whether the service has finished all of this many rows.
-    fn has_finished(&self, rows: u64) -> bool {
-        match self.deleted_rows {
-            // Without any change, the service keeps its position elsewhere, and has moved it.
-            0 => self.updated_rows.is_multiple_of(rows),
-            deleted => deleted >= rows,
-        }
-    }
-
-    /// Returns the ids that the service may still send. `seeded` are those that it has not inserted itself.
-    fn open_ids(&self, seeded: &[&'a String], last_sends: &SortedMap<&String, usize>) -> SortedSet<&'a String> {
+    /// Returns the ids whose rows may not be deleted. `seeded` are those that the service has not inserted itself.
+    fn remaining_ids(&self, seeded: &[&'a String], sent: &SortedSet<&String>) -> SortedSet<&'a String> {
         let mut all: SortedSet<&String> = self.inserts.iter().flat_map(|&(ids, _)| ids).collect();
-        all.extend(seeded.iter().copied());
-        all.extend(self.first_reads.keys().copied());
+        all.extend(self.read.iter().copied());
+        // The service may also poll a table that has nothing to do with its input, such as one of locks.
+        if !self.read.is_empty() {
+            all.extend(seeded.iter().copied());
+        }
         if self.deleted_rows >= self.rows_of(&all) {
             return SortedSet::new();
         }
 
-        let is_taken = |id: &&String| self.first_reads.contains_key(*id) || last_sends.contains_key(*id);
-        let (taken, mut open): (SortedSet<&String>, SortedSet<&String>) = all.into_iter().partition(is_taken);
-        if !self.has_finished(self.rows_of(&taken)) {
-            open.extend(taken);
-        } else if let Some(&last) = self.statements.last().filter(|call| call.effect == CallEffect::Reads) {
-            open.extend(&last.returned);
+        let is_taken = |id: &&String| self.read.contains(*id) || sent.contains(*id);
+        let (taken, mut remaining): (SortedSet<&String>, SortedSet<&String>) = all.into_iter().partition(is_taken);
+        if self.deleted_rows < self.rows_of(&taken) {
+            remaining.extend(taken);
+        } else if let Some(&(_, last)) = self.statements.last().filter(|(_, call)| call.effect == CallEffect::Reads) {
+            remaining.extend(&last.returned);
         }
-        open
+        remaining
     }
 }
 
 impl Journal {
-    /// Returns the ids that, if they were not sent, still wait in an outbox, with the name of that table. With
-    /// `is_seeded`, each submission has written its row without passing the proxy.
-    pub fn open_outbox_rows(&self, is_seeded: bool) -> SortedMap<&String, &str> {
-        let last_sends = self.last_sends();
+    /// Records a call that precedes the first input.
+    pub fn note_call_of_start(&mut self, call: &Call) {
+        if let Some(("SELECT" | "UPDATE", name)) = verb_and_table(&call.api.operation) {
+            *self.reads_at_start.entry((call.api.peer, name.to_owned())).or_default() += 1;
+        }
+    }
+
+    /// Returns the ids that may have a row to which the service comes back. With `is_seeded`, each submission has written
+    /// its row without passing the proxy.
+    pub fn remaining_rows(&self, is_seeded: bool) -> SortedMap<&String, RowState<'_>> {
+        let sent = self.attempted_sends();
         let seeded: Vec<&String> = self.submissions.keys().filter(|_| is_seeded).collect();
         let mut rows = SortedMap::new();
-        for ((_, name), table) in self.tables() {
-            if table.is_polled() && table.is_sent_from(&last_sends) {
-                rows.extend(table.open_ids(&seeded, &last_sends).into_iter().map(|id| (id, name)));
+        for ((peer, name), table) in self.tables() {
+            let remaining = table.remaining_ids(&seeded, &sent);
+            let reads_at_start = self.reads_at_start.get(&(peer, name.to_owned())).copied().unwrap_or(0);
+            // Only a poll can find a row that another program has written.
+            let has_found_seeded = is_seeded && !table.read.is_empty();
+            if reads_at_start > 1 || has_found_seeded || table.is_polled(self.active_at + IDLE_AFTER) {
+                rows.extend(remaining.into_iter().map(|id| (id, RowState::Polled(name))));
+            } else if reads_at_start == 1 {
+                for id in remaining {
+                    rows.entry(id).or_insert(RowState::ReadAtStart);
+                }
             }
         }
         rows
     }
 
-    /// Returns the index of the last entry in which the service has tried to send each id.
-    fn last_sends(&self) -> SortedMap<&String, usize> {
-        let mut sends = SortedMap::new();
-        for (index, entry) in self.entries.iter().enumerate() {
+    /// Returns the ids that the service has tried to send.
+    fn attempted_sends(&self) -> SortedSet<&String> {
+        let mut sent = SortedSet::new();
+        for entry in &self.entries {
             match &entry.what {
                 EntryKind::Exchange(exchange) if exchange.api.key == api::PRODUCE => {
-                    sends.extend(exchange.parts.iter().flat_map(|part| &part.ids).map(|id| (id, index)));
+                    sent.extend(exchange.parts.iter().flat_map(|part| &part.ids));
                 }
-                EntryKind::Call(call) if call.api.peer == Peer::Webhook => {
-                    sends.extend(call.ids.iter().map(|id| (id, index)));
-                }
+                EntryKind::Call(call) if call.api.peer == Peer::Webhook => sent.extend(&call.ids),
                 _ => {}
             }
         }
-        sends
+        sent
     }
 
     fn tables(&self) -> SortedMap<TableName<'_>, Table<'_>> {
         let mut tables = SortedMap::<TableName<'_>, Table<'_>>::new();
-        for (index, entry) in self.entries.iter().enumerate() {
-            let EntryKind::Call(call) = &entry.what else { continue };
-            if !call.has_succeeded() || !matches!(call.api.peer, Peer::Database(_)) {
-                continue;
-            }
-
-            if let Some((_, name)) = verb_and_table(&call.api.operation).filter(|(verb, _)| *verb != "INSERT") {
+        for (entry, call) in self.calls().filter(|(_, call)| matches!(call.api.peer, Peer::Database(_))) {
+            if let Some((_, name)) = verb_and_table(&call.api.operation) {
                 let table = tables.entry((call.api.peer, name)).or_default();
                 if !call.api.operation.starts_with("COMMIT") || !call.returned.is_empty() {
-                    table.statements.push(call);
+                    table.statements.push((entry, call));
                 }
-                for id in &call.returned {
-                    table.first_reads.entry(id).or_insert(index);
-                }
+                table.read.extend(&call.returned);
             }
 
             for change in &call.changes {
@@ -147,7 +147,7 @@ impl Journal {
                     "INSERT" if change.ids.is_empty() => table.inserts.push((call.ids.as_slice(), change.rows)),
                     "INSERT" => table.inserts.push((change.ids.as_slice(), change.rows)),
                     "DELETE" => table.deleted_rows += change.rows,
-                    _ => table.updated_rows += change.rows,
+                    _ => {}
                 }
             }
         }

@@ -4,11 +4,20 @@
 //! expire. So a run that ends with it has neither failed nor passed.
 
 use super::{Comparison, Mismatch, Observation, STALL_TIMEOUT, could_break_promise_later};
-use crate::journal::{Exchange, ExchangeKind, Journal};
+use crate::journal::{Exchange, ExchangeKind, Journal, RowState};
 use collections::SortedSet;
 use history::outcomes::OutcomeName;
 use scenario::{EFFECTS, Peer, Scenario, ServiceWorkload};
 use std::time::Duration;
+
+/// Why an input without its output may still get it from the service's own store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Waiting {
+    /// The command `pending` lists it.
+    Listed,
+    /// It has a row in this table, which the service polls. The row may wait, or may have been given up.
+    InTable(String),
+}
 
 /// Returns whether a missing output was never accepted by its receiver. One that was has vanished afterwards.
 fn is_unsent(service: &ServiceWorkload, journal: &Journal, missing: &Mismatch) -> bool {
@@ -26,24 +35,39 @@ fn is_unsent(service: &ServiceWorkload, journal: &Journal, missing: &Mismatch) -
 }
 
 impl Comparison {
-    /// Takes the outputs that still wait in an outbox for unprocessed instead of lost.
-    pub(super) fn find_unsent(&mut self, scenario: &Scenario, journal: &Journal) {
+    /// Takes the outputs that may still wait in an outbox for unprocessed instead of lost.
+    pub(super) fn find_unsent(&mut self, scenario: &Scenario, journal: &Journal, observation: &Observation) {
         let service = scenario.service().expect("the scenario has a service");
         let may_lose = scenario.expectation(OutcomeName::Lost).max.is_none();
         if self.lost.is_empty() || may_lose || journal.reads_file() {
             return;
         }
 
-        let rows = journal.open_outbox_rows(!service.input_command.is_empty());
+        let rows = journal.remaining_rows(!service.input_command.is_empty());
         for missing in std::mem::take(&mut self.lost) {
-            match rows.get(&missing.id).filter(|_| is_unsent(service, journal, &missing)) {
-                Some(table) => {
-                    self.unsent.insert(missing.id.clone(), (*table).to_owned());
+            let row = rows.get(&missing.id).filter(|_| is_unsent(service, journal, &missing));
+            let waiting = match (&observation.pending, row) {
+                (Some(listed), _) => listed.contains(&missing.id).then_some(Waiting::Listed),
+                (None, Some(RowState::Polled(table))) => Some(Waiting::InTable((*table).to_owned())),
+                (None, Some(RowState::ReadAtStart)) => {
+                    self.may_be_swept = true;
+                    None
+                }
+                (None, None) => None,
+            };
+            match waiting {
+                Some(waiting) => {
+                    self.unsent.insert(missing.id.clone(), waiting);
                     self.unprocessed.push(missing);
                 }
                 None => self.lost.push(missing),
             }
         }
+    }
+
+    /// Returns whether the verdict depends on a row that a relay or a periodic job may still take up.
+    pub fn expects_row(&self) -> bool {
+        self.may_be_swept || (self.lost.is_empty() && !self.unsent.is_empty())
     }
 
     /// Returns the inputs that the service has not received, or whose outputs it may still write.

@@ -9,7 +9,7 @@ use crate::{
 };
 use client::{PartitionIndex, PartitionName};
 use protocol::{api, error_code::ErrorCode, share::AcknowledgeType};
-use scenario::CallApi;
+use scenario::{CallApi, condition::Exposure};
 use sim::external::CallEffect;
 
 const FIRST: Process = Process { instance: 1, incarnation: 1 };
@@ -394,7 +394,9 @@ fn loss_waits_for_lease_unless_the_traffic_rules_one_out() {
         ("Database request", CallEffect::Unknown, vec![], LEASE_WAIT),
     ] {
         let mut fixture = Fixture::new("expected.out = 1").commit(4);
-        fixture.scenario.service_mut().unwrap().input_command = vec!["insert".into()];
+        if effect == CallEffect::Unknown {
+            fixture.scenario.service_mut().unwrap().input_command = vec!["insert".into()];
+        }
         let call = Call { returned, ..Call::new(name.parse::<CallApi>().unwrap(), effect, Vec::new()) };
         let entry = fixture.journal.add(Duration::ZERO, FIRST, EntryKind::Call(call));
         fixture.journal.note_work_of_call(Duration::ZERO, entry);
@@ -474,7 +476,7 @@ fn relay(stored: &[u32], read: &[u32], before: &[(&str, u64)], after: &[(&str, u
 }
 
 #[test]
-fn unsent_row_is_pending_until_the_relay_has_finished_it() {
+fn missing_output_is_inconclusive_while_its_row_is_in_a_polled_table() {
     const UPDATE: &str = "UPDATE outbox";
     const DELETE: &str = "DELETE outbox";
     let all = &[1, 2, 3, 4][..];
@@ -485,10 +487,10 @@ fn unsent_row_is_pending_until_the_relay_has_finished_it() {
         ("postponed", relay(all, all, &[(UPDATE, 4)], &[(DELETE, 3), (UPDATE, 1)]), true),
         ("not read", relay(all, sent, &[], &[(DELETE, 3)]), true),
         ("deleted first", relay(all, all, &[(DELETE, 4)], &[]), false),
-        ("marked first", relay(all, all, &[(UPDATE, 4)], &[(UPDATE, 0)]), false),
-        ("claimed and marked", relay(all, all, &[(UPDATE, 4)], &[(UPDATE, 4)]), false),
+        ("marked first", relay(all, all, &[(UPDATE, 4)], &[(UPDATE, 0)]), true),
+        ("claimed and marked", relay(all, all, &[(UPDATE, 4)], &[(UPDATE, 4)]), true),
         ("deleted without a read", relay(all, sent, &[], &[(DELETE, 4)]), false),
-        ("behind the position", relay(all, all, &[("UPDATE positions", 1)], &[]), false),
+        ("behind the position", relay(all, all, &[("UPDATE positions", 1)], &[]), true),
         ("never in the outbox", relay(sent, sent, &[(UPDATE, 3)], &[(DELETE, 2)]), false),
     ] {
         let (breach, quiet) = fixture.judge(sent);
@@ -506,19 +508,100 @@ fn acknowledged_output_is_lost_although_its_row_is_open() {
 }
 
 #[test]
-fn table_is_no_outbox_unless_it_is_polled_and_sent_from() {
-    let mut read_back = Fixture::new(ONE_EACH).commit(4);
-    read_back.call("INSERT orders", &[], 4, &[1, 2, 3, 4]);
-    read_back.call("SELECT orders", &[1, 2, 3], 0, &[]);
-    read_back.send(&[1, 2, 3]);
-    assert_eq!(read_back.judge(&[1, 2, 3]).0, Some(Breach::Lost));
+fn run_without_faults_takes_no_resent_row_for_fan_out() {
+    let mut fixture = Fixture::new("").commit(4);
+    fixture.call("SELECT outbox", &[1, 2, 3, 4], 0, &[]);
+    fixture.call("SELECT outbox", &[3, 4], 0, &[]);
+    let mut observation = observation(&[1, 2, 2, 3, 3, 4, 4]);
+    observation.outputs[6].fields = contents::fields_of(&[("value", b"another event")]);
 
-    let mut watched = Fixture::new(ONE_EACH).commit(4);
-    watched.call("SELECT orders", &[], 0, &[]);
-    watched.call("INSERT orders", &[], 4, &[1, 2, 3, 4]);
-    watched.send(&[1, 2, 3]);
-    watched.call("SELECT orders", &[1, 2, 3, 4], 0, &[]);
-    assert_eq!(watched.judge(&[1, 2, 3]).0, Some(Breach::Lost));
+    let counts = Comparison::new(&fixture.scenario, &fixture.journal, &observation).counts;
+    assert_eq!(Vec::from_iter(counts["out"].values().copied()), [1, 2, 1, 2]);
+}
+
+#[test]
+fn listed_input_is_pending_and_any_other_missing_output_is_lost() {
+    let fixture = relay(&[1, 2, 3, 4], &[1, 2, 3, 4], &[], &[("UPDATE outbox", 4)]);
+    for (listed, breach, wait) in [(&[4][..], None, LEASE_WAIT), (&[3], Some(Breach::Lost), SETTLES_WITHIN)] {
+        let mut fixture = Fixture { scenario: fixture.scenario.clone(), journal: fixture.journal.clone() };
+        fixture.scenario.service_mut().unwrap().pending = vec!["list".into()];
+        let pending = Some(listed.iter().copied().map(id).collect());
+        let observation = Observation { pending, ..observation(&[1, 2, 3]) };
+        assert_eq!(fixture.judge_observation(&observation), (breach, Some(wait)));
+    }
+}
+
+#[test]
+fn row_is_lost_unless_its_table_is_polled() {
+    let mut fixture = Fixture::new(ONE_EACH).commit(4).with_fault();
+    for number in 1..=4 {
+        fixture.call("SELECT orders", &[], 0, &[]);
+        fixture.call("INSERT orders", &[], 1, &[number]);
+        fixture.call("UPDATE orders", &[number], 1, &[]);
+    }
+    fixture.send(&[1, 2, 3]);
+    assert_eq!(fixture.judge(&[1, 2, 3]).0, Some(Breach::Lost));
+
+    // A sweeper finds no row that is old enough.
+    fixture.call("SELECT orders", &[], 0, &[]);
+    fixture.journal.entries.last_mut().unwrap().at = SETTLES_WITHIN;
+    assert_eq!(fixture.judge(&[1, 2, 3]), (None, Some(LEASE_WAIT)));
+    assert_eq!(fixture.compare(&[1, 2, 3]).unsent[&id(4)], Waiting::InTable("orders".into()));
+}
+
+#[test]
+fn loss_waits_for_a_periodic_job_that_has_read_the_table_at_the_start() {
+    let mut fixture = Fixture::new(ONE_EACH).commit(4);
+    fixture.call("INSERT orders", &[], 4, &[1, 2, 3, 4]);
+    assert_eq!(fixture.judge(&[1, 2, 3]), (Some(Breach::Lost), Some(SETTLES_WITHIN)));
+
+    let api = "Database SELECT orders".parse::<CallApi>().unwrap();
+    let read = Call::new(api, CallEffect::Reads, Vec::new());
+    fixture.journal.note_call_of_start(&read);
+    assert_eq!(fixture.judge(&[1, 2, 3]), (Some(Breach::Lost), Some(LEASE_WAIT)));
+
+    fixture.journal.note_call_of_start(&read);
+    assert_eq!(fixture.judge(&[1, 2, 3]), (None, Some(LEASE_WAIT)));
+}
+
+impl Fixture {
+    /// Adds a write that a fault holds.
+    fn hold(&mut self, numbers: &[u32]) {
+        self.send(numbers);
+        let write = self.journal.exchange_mut(self.journal.entries.len() - 1).unwrap();
+        write.stage = ExchangeStage::Held;
+        write.is_hit = true;
+    }
+
+    fn exposed(&self, exposure: Exposure) -> Vec<String> {
+        self.journal.exposed(exposure, &[]).into_iter().cloned().collect()
+    }
+}
+
+#[test]
+fn input_is_exposed_from_its_commit_until_its_held_output_is_stored() {
+    let mut fixture = Fixture::new(ONE_EACH).commit(2);
+    fixture.send(&[1, 2]);
+    fixture.hold(&[3, 4]);
+    assert!(fixture.exposed(Exposure::Inputs).is_empty());
+
+    let mut fixture = fixture.commit(3);
+    assert_eq!(fixture.exposed(Exposure::Inputs), [id(3)]);
+    fixture.send(&[3]);
+    assert!(fixture.exposed(Exposure::Inputs).is_empty());
+}
+
+#[test]
+fn row_is_exposed_by_a_change_after_its_held_send_and_not_by_its_claim() {
+    let mut fixture = Fixture::new(ONE_EACH).commit(4);
+    fixture.call("SELECT outbox", &[1], 0, &[]);
+    fixture.call("UPDATE outbox", &[], 1, &[]);
+    fixture.hold(&[1]);
+    for (operation, exposed) in [("INSERT outbox", Vec::new()), ("DELETE outbox", vec![id(1)])] {
+        fixture.call(operation, &[], 1, &[]);
+        fixture.journal.entries.last_mut().unwrap().at = SETTLES_WITHIN;
+        assert_eq!(fixture.exposed(Exposure::Rows), exposed);
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! Each operation gets its own faults, so a crash between any two writes is tried. Where the calls show ids, a fault
 //! waits for that of one input: a count would be used up by the polls of an idle service.
 
-use super::{COMMIT_INTERVAL_MS, DELAY_MS, DOWNTIME_MS, ORDINALS, Plan, Planner, Stage, Trigger};
+use super::{DELAY_MS, DOWNTIME_MS, ORDINALS, Plan, Planner, Stage, exposure::OUTAGE_STATUS};
 use scenario::{
     CallApi, CountedCalls, InjectedError, Peer, StepApi, TimeSpan, TimelineStep, condition::Measure, fault::FaultKind,
 };
@@ -18,7 +18,6 @@ const UNKNOWN_REQUESTS: u64 = 4;
 const CALLS_OF_INPUT_MAX: u64 = 4;
 /// A server's failure, and the one error of the 4xx class that asks for a retry (RFC 6585).
 const WEBHOOK_STATUSES: [u16; 2] = [500, 429];
-const OUTAGE_STATUS: u16 = 503;
 
 /// One of the calls with an operation.
 struct CallSite<'a> {
@@ -139,7 +138,7 @@ impl Planner<'_> {
         if pass == 0 {
             let mut operations = self.call_sites(pass);
             operations.dedup_by_key(|site| site.call);
-            plans.extend(operations.iter().filter_map(|site| self.hold_call_until_commit(site)));
+            plans.extend(operations.iter().flat_map(|site| self.exposures_of_call(site)));
         }
         plans
     }
@@ -183,18 +182,15 @@ impl Planner<'_> {
         self.plan_at_call(&format!("{time} outage from"), site, 0, vec![outage])
     }
 
-    /// Returns the plan that kills a service as soon as it commits an offset while a write has not left.
-    fn hold_call_until_commit(&self, site: &CallSite<'_>) -> Option<Plan> {
-        if !site.call.effect.may_last() || !self.uses(self.commit_api()) {
-            return None;
+    /// Returns the plans that keep back the calls with one operation, if they change anything.
+    fn exposures_of_call(&self, site: &CallSite<'_>) -> Vec<Plan> {
+        if !site.call.effect.may_last() {
+            return Vec::new();
         }
-        // The first commit is the only one whose number is known, so the hold must precede it.
-        let first = CallSite { ordinal: 1, record: None, ..*site };
-        let commit = Trigger::After(self.commit_api(), 1);
-        let interval = TimeSpan::millis(COMMIT_INTERVAL_MS).max(self.base.expect.settles_within.unwrap_or_default());
-        let hold = TimelineStep { until: Some(commit.condition()), ..first.hold(interval) };
-        let name = format!("hold {} until a commit, then kill", site.call.api);
-        Some(self.plan_for(site, name.clone(), name, vec![commit.kill(), hold]))
+        let all = self.exposures_of(&site.call.api.to_string(), &site.before(FaultKind::HoldRequests));
+        let may_not_fire = site.call.sent.len() < self.base.input_count();
+        let plan = |(name, steps): (String, _)| Plan { may_not_fire, ..self.plan_for(site, name.clone(), name, steps) };
+        all.into_iter().map(plan).collect()
     }
 
     /// Draws a fault of a call for a combination, unless the service makes none.

@@ -2,13 +2,15 @@
 //!
 //! Most losses come from three mistakes: a commit or a response before the write, a failed write that goes unchecked, and
 //! two writes that are not atomic. A kill shows the first and the third, but costs a start of the service. So kills come
-//! first for a service that starts at once, and errors for one that starts slowly.
+//! first for a service that starts at once, and errors for one that starts slowly. Either way, one fault of each family
+//! comes before a second of any, so that a search which is cut short has not spent its time on one mistake.
 
-use super::{Plan, Planner, Stage};
+use super::{Plan, Planner, Stage, awaits_exposure, is_outage};
 use crate::{
     journal::Journal,
     oracle::{SETTLES_WITHIN, could_break_promise_later},
 };
+use collections::SortedSet;
 use protocol::api;
 use scenario::{TimelineStep, fault::FaultKind};
 use sim::external::CallEffect;
@@ -20,6 +22,30 @@ const START_COST_UNIT: Duration = Duration::from_secs(5);
 const WAIT_COST_UNIT: Duration = Duration::from_secs(30);
 /// What a round takes beyond its input and its faults: the verdict, and the probe.
 const ROUND_OVERHEAD: Duration = Duration::from_secs(1);
+
+/// The faults that expose the same kind of mistake.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Family {
+    Exposure,
+    Outage,
+    Cluster,
+    Rebalance,
+    /// Any other, by the name of its fault.
+    Single(Option<&'static str>),
+}
+
+/// Returns the family of a plan, and whether it strikes at a call and not at Kafka.
+fn family_of(plan: &Plan) -> (Family, bool) {
+    let steps = &plan.scenario.timeline;
+    let family = match plan.stage {
+        Stage::Cluster => Family::Cluster,
+        Stage::Rebalances => Family::Rebalance,
+        _ if steps.iter().any(awaits_exposure) => Family::Exposure,
+        _ if is_outage(&steps[0]) => Family::Outage,
+        _ => Family::Single(steps[0].fault.map(FaultKind::name)),
+    };
+    (family, plan.stage == Stage::Calls)
+}
 
 fn longest_fault(plan: &Plan) -> Duration {
     plan.scenario.timeline.iter().filter_map(|step| step.duration).max().unwrap_or_default().0
@@ -38,7 +64,12 @@ impl Planner<'_> {
         }
         let value = |plan: &Plan| self.likelihood(plan) / self.cost(plan);
         plans.sort_by(|one, other| is_of_start(one).cmp(&is_of_start(other)).then(value(other).total_cmp(&value(one))));
-        plans
+
+        let mut families = SortedSet::new();
+        let is_first_of_family =
+            |plan: &Plan| plan.kind.is_some() && !is_of_start(plan) && families.insert(family_of(plan));
+        let (first, others): (Vec<Plan>, Vec<Plan>) = plans.into_iter().partition(is_first_of_family);
+        [first, others].concat()
     }
 
     fn restart_time(&self, plan: &Plan) -> Duration {
@@ -59,7 +90,9 @@ impl Planner<'_> {
     /// Returns 1 for a brief fault that the process survives.
     fn cost(&self, plan: &Plan) -> f64 {
         let of_start = self.restart_time(plan).div_duration_f64(START_COST_UNIT);
-        1.0 + of_start + longest_fault(plan).div_duration_f64(WAIT_COST_UNIT)
+        // A hold ends as soon as it has exposed the service.
+        let is_waited_out = plan.scenario.timeline[0].until.is_none();
+        1.0 + of_start + if is_waited_out { longest_fault(plan).div_duration_f64(WAIT_COST_UNIT) } else { 0.0 }
     }
 
     /// Returns roughly how much more often a plan finds a loss than a fault that client libraries handle by themselves.
@@ -71,7 +104,7 @@ impl Planner<'_> {
         match step.fault {
             _ if is_of_start(plan) => 1.0,
             _ if plan.stage == Stage::Rebalances => 4.0,
-            _ if plan.has(FaultKind::HoldRequests) && plan.has(FaultKind::ClientKill) => 12.0,
+            _ if plan.scenario.timeline.iter().any(awaits_exposure) => 12.0,
             Some(FaultKind::AbortedInput) => 8.0,
             Some(FaultKind::RejectRequest) if is_of_write && is_retried_by_library => 2.0,
             Some(FaultKind::RejectRequest) if is_of_write && step.duration.is_none() => 8.0,

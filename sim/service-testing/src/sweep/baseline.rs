@@ -1,11 +1,9 @@
 //! The runs without faults of a search. The first shows what the service does, and what the search must expect.
 //!
-//! Further ones must show that the service always does that, and that two runs at once do not disturb each other. For a
-//! service that starts slowly, a round of the first run with faults shows the one, and the other waits until runs are
-//! to overlap.
+//! Further ones must show that the service always does that, and that two runs at once do not disturb each other.
 
 use super::{
-    Search, SearchEvent, queue,
+    Search, SearchEvent,
     results::{self, SearchedRound},
 };
 use crate::jobs::{blame_baseline, distinguish_outputs, expect_outputs_of, without_faults};
@@ -18,8 +16,6 @@ use sim::{
 };
 use std::time::Duration;
 
-/// A service that takes longer to start is started no more often than necessary before its first fault.
-const QUICK_START: Duration = Duration::from_secs(5);
 const RUNS_INTERFERE: &str =
     "Two runs at once did not give the same result, perhaps because of a port or a file: trying one at a time.";
 
@@ -39,16 +35,8 @@ impl Baseline {
         Duration::from_millis(self.alone.1.start_ms)
     }
 
-    /// Returns whether the search can plan and begin without further runs.
-    pub fn defers_comparison(&self) -> bool {
-        let is_alone = self.scenario.service().is_some_and(|service| service.clients == 1);
-        // The outputs of one input are distinguished by the fields on which two runs agree.
-        let is_complete = is_alone && self.summary.contents.is_empty();
-        is_complete && self.start_time() > QUICK_START && queue::rounds_max(&self.scenario) > 1
-    }
-
     /// Returns whether a round without faults has had the outputs of the first run.
-    pub fn agrees_with(&self, control: &SearchedRound) -> bool {
+    fn agrees_with(&self, control: &SearchedRound) -> bool {
         let counts = control.done.outcome.service.as_ref().map(|summary| &summary.counts);
         !control.is_failure() && counts == Some(&self.summary.counts)
     }
@@ -120,12 +108,11 @@ impl Search<'_> {
         distinguish_outputs(&mut alone, &summaries);
 
         self.report.borrow_mut().rounds.append(&mut controls);
-        self.is_compared.set(true);
         Ok(Some(Baseline { scenario, summary, alone: (alone, profile) }))
     }
 
     /// Reports that the service cannot be tested, because a round without faults differs from the first.
-    pub(super) async fn conclude_difference(&self, mut control: SearchedRound, baseline: &Baseline) {
+    async fn conclude_difference(&self, mut control: SearchedRound, baseline: &Baseline) {
         results::blame_difference(&mut control.done.outcome, &baseline.scenario);
         self.conclude(control).await;
     }

@@ -14,7 +14,7 @@ use crate::{
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::wording::counted;
-use runtime::{disk::Disk, task, time};
+use runtime::{disk::Disk, time};
 use scenario::Scenario;
 use sim::{
     batch::BatchError,
@@ -47,7 +47,7 @@ fn confirms(round: &SearchedRound, failure: Option<&str>) -> bool {
 impl Search<'_> {
     /// Returns how many repetitions run at once, and how many there are of a round that `took` this long.
     fn repetitions(&self, took: Duration) -> (usize, usize) {
-        let jobs = if self.is_compared.get() { self.jobs.get().unwrap_or(2 * task::parallelism()) } else { 1 };
+        let jobs = self.parallel_runs();
         let in_turn = REPEATS_TIME.div_duration_f64(took).round() as usize;
         let starts = REPEATS_START_TIME.div_duration_f64(self.start_time.get()) as usize;
         (jobs, in_turn.max(1).saturating_mul(jobs).min(starts).clamp(1, REPEATS))
@@ -193,7 +193,7 @@ impl Search<'_> {
     }
 
     /// Removes the directory of a run that the report does not name.
-    fn discard_folder(&self, round: &SearchedRound) {
+    pub(super) fn discard_folder(&self, round: &SearchedRound) {
         if let Some(name) = round.folder.as_ref().and_then(|path| path.file_name()).filter(|_| !self.options.keep_runs)
         {
             // A directory that stays behind does not change the verdict.

@@ -1,10 +1,11 @@
 //! Pure. The rounds of a search of a service, and what they have shown.
 
+use super::waivers::AcceptedFinding;
 use crate::{
     jobs::{NEVER_FIRED, blame_baseline, failure_name, unusable},
     oracle::{self, Breach, SETTLES_WITHIN},
     place,
-    search::{NO_FAULT, Plan, Planner, STALLED, Stage},
+    search::{NO_FAULT, Plan, Planner, STALLED, SearchOptions, Stage},
 };
 use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
@@ -12,7 +13,7 @@ use protocol::{
     api,
     wording::{counted, counted_as},
 };
-use scenario::{Scenario, StepApi};
+use scenario::{Scenario, StepApi, open_question::Waiver};
 use sim::{
     external::{CallEffect, Diagnosis, FaultStatus, Paragraph, ParagraphKind, PassedRound, ServiceSummary, UNUSABLE},
     run::{FailureKind, RunOutcome},
@@ -65,6 +66,8 @@ pub struct SearchedRound {
     lacks_request: bool,
     /// Whether each repetition has failed in the same way.
     pub repeats: Vec<bool>,
+    /// What it has shown, if the user has accepted that. Its result is then a pass.
+    pub accepted: Option<AcceptedFinding>,
 }
 
 impl SearchedRound {
@@ -74,7 +77,6 @@ impl SearchedRound {
         mut done: JobResult,
         took: Duration,
     ) -> Self {
-        let plan = plan.filter(|plan| plan.stage != Stage::NoFault);
         let outcome = &mut done.outcome;
         let stage = plan.map(|plan| plan.stage);
         let has_lagged = outcome.service.as_ref().is_some_and(|summary| summary.lag_seconds > LAG_SECONDS_MAX);
@@ -92,8 +94,8 @@ impl SearchedRound {
             Some(failure) => (failure.name == STALLED && has_lagged).then(|| OVERLOADED.to_owned()),
         };
         let has_waited = match stage {
-            // A service may make a call only for its first inputs.
-            Some(Stage::Calls) => earlier == 0,
+            // A service may make a call, or take an error path, only for its first inputs.
+            Some(Stage::Calls | Stage::ErrorPaths) => earlier == 0,
             _ => outcome.service.as_ref().is_some_and(|summary| summary.fault_status == FaultStatus::Unmet),
         };
         let lacks_request = has_waited && inconclusive.as_deref() == Some(NEVER_FIRED);
@@ -118,6 +120,7 @@ impl SearchedRound {
             inconclusive,
             lacks_request,
             repeats: Vec::new(),
+            accepted: None,
         }
     }
 
@@ -226,6 +229,9 @@ pub struct ServiceSearchReport {
     unconfirmed: Option<String>,
     /// Each kind of fault that the search must try, with its stage, and whether the service may give it no chance.
     kinds: SortedMap<String, (Stage, bool)>,
+    pub(super) waivers: Vec<Waiver>,
+    /// The names of the plans to which the user has restricted the search.
+    only: Vec<String>,
     /// The number of combinations that the user has asked for.
     seeds: usize,
     /// How long the runs without faults have taken.
@@ -253,8 +259,25 @@ pub struct StageCoverage {
 }
 
 impl ServiceSearchReport {
-    pub(super) fn new(name: &str, scenario: &Scenario) -> Self {
-        Self { name: name.to_owned(), title: scenario.title.clone(), ..Self::default() }
+    pub(super) fn new(name: &str, scenario: &Scenario, options: &SearchOptions) -> Self {
+        Self {
+            name: name.to_owned(),
+            title: scenario.title.clone(),
+            waivers: options.accept.clone(),
+            only: options.only.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Adds the kind of a further plan to those that the search must try. Returns whether it is new.
+    pub(super) fn require(&mut self, plan: &Plan) -> bool {
+        let apis = plan.scenario.timeline[0].api.iter().map(StepApi::to_string);
+        self.apis.extend(apis);
+        self.apis.sort();
+        self.apis.dedup();
+
+        let kind = plan.kind.clone().expect("a further plan has a kind");
+        self.kinds.insert(kind, (plan.stage, plan.may_not_fire)).is_none()
     }
 
     pub(super) fn plan(&mut self, planner: &Planner<'_>, enumerated: &[Plan], seeds: Option<u64>) {
@@ -324,6 +347,7 @@ impl ServiceSearchReport {
         let summary = ServiceSummary {
             warnings: passed.warnings.clone(),
             has_outlasted_outage: passed.has_outlasted_outage,
+            writes: passed.writes.clone(),
             fault_status: passed.fault_status,
             inconclusive: (passed.fault_status != FaultStatus::Fired).then(|| NEVER_FIRED.into()),
             ..ServiceSummary::default()
@@ -478,6 +502,13 @@ impl ServiceSearchReport {
     }
 
     fn describe_untried(&self, ending: SearchEnding, took: Duration) -> Option<String> {
+        if let Some(name) = self.only.iter().find(|name| self.rounds.iter().all(|round| round.name != **name)) {
+            return Some(format!("no fault with the name '{name}' has run: give --only a name from the column FAULTS"));
+        }
+        if !self.only.is_empty() {
+            return Some("--only has left out the other faults".into());
+        }
+
         let untried = self.kinds.keys().filter(|kind| !self.has_fired(kind) && !self.lacks_request(kind));
         let why_not =
             |kind: &String| self.rounds.iter().rfind(|round| round.kind.as_ref() == Some(kind))?.inconclusive.clone();
@@ -621,6 +652,64 @@ mod tests {
             ["1 run ended with pending input: in run 0, 1 record was still uncommitted"]
         );
         assert_eq!(report.distinct_pending().len(), 1);
+    }
+
+    #[test]
+    fn waiver_accepts_only_its_own_finding_and_the_result_says_so() {
+        let mut report = report(&[("kill", true), ("late", true)]);
+        for (round, cause) in report.rounds.iter_mut().zip(["early commit", "unchecked send"]) {
+            let what = "1 record was lost".into();
+            let failure =
+                sim::run::RunFailure { kind: FailureKind::Service, name: "lost".into(), what, ..Default::default() };
+            round.done.outcome.failure = Some(failure);
+            round.done.outcome.service.as_mut().unwrap().cause_key = cause.into();
+        }
+        let id = report.rounds[0].finding_id().unwrap();
+        let waiver = |id: &str, value: &str| Waiver { id: id.into(), value: value.into(), reason: "known".into() };
+        report.waivers = vec![waiver("lost", &id["lost=".len()..]), waiver("stalled", "")];
+        for round in &mut report.rounds {
+            round.accept(&report.waivers);
+        }
+
+        assert_eq!(report.distinct_failures(), [1]);
+        assert_eq!(
+            report.accepted(),
+            [format!("Accepted {id} after 1 fault: in run 0, 1 record was lost. Reason: known.")]
+        );
+        assert_eq!(report.unused_waivers(), ["Warning: no run has shown the finding of --accept stalled."]);
+    }
+
+    #[test]
+    fn search_does_not_pass_until_a_provoked_write_has_failed_and_follows_it_no_further() {
+        let text = "title = 't'\nduration = '30s'\ntopic = [{ name = 'out' }, { name = 'dlq' }]\n\
+                    workload = [{ kind = 'service', command = ['x'], input_command = ['y'], output = ['out'] }]";
+        let base = Scenario::parse(text).unwrap();
+        let planner = Planner { base: &base, profile: &Default::default(), options: &SearchOptions::default() };
+        let writes = |topics: &[&str]| -> Vec<_> {
+            let api = StepApi::Kafka(api::PRODUCE);
+            topics
+                .iter()
+                .map(|topic| sim::external::WriteKind { api: api.clone(), topic: Some((*topic).into()) })
+                .collect()
+        };
+        let usual = writes(&["out"]);
+        let cause = Plan { scenario: base.clone(), ..plan(Stage::Process, "kill") };
+        let mut paths = crate::sweep::ErrorPaths::new(planner, vec![cause], &usual);
+
+        let mut report = report(&[("kill", true), ("late", true)]);
+        report.rounds[0].done.outcome.service.as_mut().unwrap().writes = writes(&["out", "dlq"]);
+        let further = paths.follow(&mut report);
+        assert_eq!(further[0].name, "kill + refuse Produce to dlq");
+        assert!(
+            report.problems(SearchEnding::TimeLimit, Duration::ZERO)[0].starts_with("3 kinds of fault were not tried")
+        );
+
+        for plan in &further {
+            let done = result(ServiceSummary { writes: writes(&["dlq"]), ..ServiceSummary::default() });
+            report.rounds.push(SearchedRound::new((0, 0), (base.clone(), Some(plan)), done, Duration::ZERO));
+        }
+        assert!(paths.follow(&mut report).is_empty());
+        assert!(report.problems(SearchEnding::Complete, Duration::ZERO).is_empty());
     }
 
     #[test]

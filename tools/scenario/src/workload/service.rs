@@ -132,6 +132,10 @@ pub struct ServiceWorkload {
     /// A command that prints one line for each side effect of the service. The lines are judged like output records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<String>,
+    /// A command that prints one line for each input that still waits in the service's own store, such as an outbox. Such
+    /// an input is pending, and any other missing output is lost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pending: Vec<String>,
     /// A command that must exit with 0 once the service has finished. It reads the committed input as JSON lines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub check: Vec<String>,
@@ -183,7 +187,7 @@ impl ServiceWorkload {
         if self.scram_users().collect::<SortedMap<_, _>>().len() < self.users.len() {
             return fail("users", "write each user once, as NAME:PASSWORD");
         }
-        let mut words = [&self.command, &self.setup, &self.effects, &self.check].into_iter().flatten();
+        let mut words = [&self.command, &self.setup, &self.effects, &self.pending, &self.check].into_iter().flatten();
         if !self.tls && words.any(|word| word.contains("{ca}")) {
             return fail("command", "only TLS has a file for {ca}: write --tls, or tls = true in a scenario");
         }

@@ -154,6 +154,11 @@ pub struct ServiceArgs {
     #[arg(long, help_heading = OUTPUT, value_name = "TOPIC")]
     #[serde(rename = "dead_letter")]
     dead_letter_topic: Vec<String>,
+    /// Shell command that prints a line for each input that still waits in an outbox, with its id. Such an input is
+    /// pending, and any other missing output is lost
+    #[arg(long, help_heading = OUTPUT, value_name = "COMMAND")]
+    #[serde(serialize_with = "in_shell")]
+    pending: Option<String>,
     /// Also serve the webhook on this port of localhost; runs then do not overlap. Implies --webhook
     #[arg(long, help_heading = OUTPUT, value_name = "PORT")]
     webhook_port: Option<u16>,

@@ -4,12 +4,12 @@
 
 use super::{arguments::ServiceArgs, search_report};
 use crate::{
-    commands::{batch::BatchArgs, cli_error, results, seed_count, seed_number},
+    commands::{batch::BatchArgs, check::waiver, cli_error, results, seed_count, seed_number},
     progress::Progress,
 };
 use cli::output::CliError;
 use runtime::{task::block_on_real, time};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use service_testing::{
     Overlap,
     jobs::is_unusable,
@@ -76,6 +76,13 @@ struct SearchFlags {
     /// How long each API fails in its outage; choose more than the service retries (default: 45s for Produce, else 15s)
     #[arg(long, help_heading = SEARCH, value_name = "DURATION", value_parser = outage)]
     outage: Option<TimeSpan>,
+    /// Inject only these faults, named as in the column FAULTS. Such a search can fail, but cannot pass
+    #[arg(long, help_heading = SEARCH, value_name = "NAME,..", value_delimiter = ',')]
+    only: Vec<String>,
+    /// Accept a finding that you know, as the search has printed it; the result names it (repeatable)
+    #[arg(long, help_heading = SEARCH, num_args = 2, value_names = ["ID[=VALUE]", "REASON"])]
+    #[serde(serialize_with = "as_waivers")]
+    accept: Vec<String>,
     /// Go on after the first failure
     #[arg(long, help_heading = SEARCH)]
     keep_going: bool,
@@ -89,6 +96,10 @@ impl SearchFlags {
         let fields = serde_json::to_value(self).expect("a struct becomes an object");
         serde_json::from_value(fields).expect("each option has the name and the type of a field of SearchOptions")
     }
+}
+
+fn as_waivers<S: Serializer>(words: &[String], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(words.chunks_exact(2).map(|pair| waiver(&pair[0], &pair[1])))
 }
 
 fn hide_in_summary_if_under_heading(argument: clap::Arg) -> clap::Arg {
@@ -214,5 +225,6 @@ mod tests {
         let outage = Some(TimeSpan::millis(90_000));
         let expected = SearchOptions { outage, keep_going: true, ..SearchOptions::default() };
         assert_eq!(parse("--outage 1m30s --keep-going"), expected);
+        assert_eq!(parse("--accept lost=1f known").accept, [waiver("lost=1f", "known")]);
     }
 }

@@ -31,6 +31,7 @@ pub fn row(round: &SearchedRound) -> String {
     let outcome = &round.done.outcome;
     let result = match (&round.inconclusive, &outcome.failure) {
         _ if round.done.other_hash.is_some() => format!("{}: its replay differs", results::BUG),
+        _ if let Some(accepted) = &round.accepted => format!("accepted: {}", accepted.what),
         (Some(why), _) => format!("inconclusive: {why}"),
         (None, Some(failure)) if failure.kind == FailureKind::Service => {
             format!("{}: {}", results::FAIL, failure.what)
@@ -55,6 +56,9 @@ pub fn explanation(round: &SearchedRound) -> String {
     text += &results::wrap(&results::verdict(outcome), "");
     text += &results::service_explanation(outcome.service.as_ref(), "");
     text += &next_steps(round);
+    if let Some(id) = round.finding_id() {
+        text += &format!("To accept this finding, search with --accept {id} REASON\n");
+    }
     text
 }
 
@@ -110,7 +114,7 @@ fn rates(search: &ServiceSearchReport) -> Vec<String> {
     let of_service =
         |round: &&SearchedRound| round.done.outcome.failure.iter().any(|it| it.kind == FailureKind::Service);
     let rate = |SearchedRound { run, repeats, .. }: &SearchedRound| match repeats.iter().filter(|same| **same).count() {
-        _ if repeats.is_empty() => format!("There was no time to repeat run {run}."),
+        _ if repeats.is_empty() => format!("Run {run} has not been repeated."),
         same => format!("Repeated, run {run} failed in the same way {same} of {} times.", repeats.len()),
     };
     failed.filter(of_service).map(rate).collect()
@@ -163,7 +167,8 @@ fn verdict(search: &ServiceSearchReport, problems: &[String], took: Duration) ->
             Stage::Calls => "call",
             Stage::Cluster => "cluster",
             Stage::Rebalances => "rebalance",
-            Stage::NoFault | Stage::Combinations => unreachable!("only single faults have kinds"),
+            Stage::ErrorPaths => "error path",
+            Stage::Combinations => unreachable!("only single faults have kinds"),
         };
         format!("{tried} of {planned} {name}")
     };
@@ -179,7 +184,11 @@ fn verdict(search: &ServiceSearchReport, problems: &[String], took: Duration) ->
         kinds if kinds.is_empty() => "no fault".into(),
         kinds => format!("{kinds} faults, {}", counted(combinations, "combination")),
     };
-    format!("{word}: {} in {:.0} s tried {tried}.", counted(runs.len(), "run"), took.as_secs_f64())
+    let accepted = match search.accepted().len() {
+        0 => String::new(),
+        count => format!(", with {}", counted(count, "accepted finding")),
+    };
+    format!("{word}{accepted}: {} in {:.0} s tried {tried}.", counted(runs.len(), "run"), took.as_secs_f64())
 }
 
 /// Prints the results, writes their files, and returns the exit code.
@@ -207,7 +216,11 @@ pub fn finish(
     let grounds = (!search.apis.is_empty()).then(|| grounds(&search, ending));
     let verdict = verdict(&search, &report.problems, took);
     let covered = Vec::from_iter(grounds.iter().chain([&verdict]).cloned()).join(" ");
-    report.notes = search.warnings().into_iter().chain([covered.clone()]).collect();
+    let mut remarks = [search.accepted(), search.warnings()].concat();
+    if report.problems.is_empty() && search.distinct_failures().is_empty() {
+        remarks.extend(search.unused_waivers());
+    }
+    report.notes = remarks.iter().cloned().chain([covered.clone()]).collect();
     files.write(&report)?;
 
     let mut document = report.document();
@@ -216,6 +229,7 @@ pub fn finish(
         serde_json::json!({ "run": round.run, "repeats": round.repeats.len(), "failed": failed })
     });
     document["covered"] = covered.into();
+    document["accepted"] = search.accepted().into();
     document["rates"] = repeated.collect();
     if let Some(round) = search.rounds.iter().find(|round| is_unusable(&round.done.outcome)) {
         batch.print_result("", &document)?;
@@ -230,7 +244,7 @@ pub fn finish(
         batch.print_status(results::service_explanation(Some(&summary), "").trim_end());
     }
     let problems = report.problems.iter().map(|problem| format!("Not passed: {problem}."));
-    let paragraphs = rates(&search).into_iter().chain(search.warnings()).chain(grounds).chain(problems);
+    let paragraphs = rates(&search).into_iter().chain(remarks).chain(grounds).chain(problems);
     let text: String = paragraphs.map(|paragraph| results::wrap(&paragraph, "")).collect();
     batch.print_result(&format!("\n{text}{verdict}\n"), &document)?;
     Ok(match batch::exit_code(&report.runs) {
