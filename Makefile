@@ -40,7 +40,7 @@ IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 .PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
 	test-sim-clusters test-crates test-examples test-slow check check-format check-lints dist-image packages draft-release check-packages check-workflows \
 	check-production check-chart check-docs check-alerts deny scenarios sweep score mutants interop conformance calibrate upgrade-test deb \
-	book testkit bench bench-partitions bench-cold-reads soak check-bench fmt fix bless verify clean
+	interop-searches book testkit bench bench-partitions bench-cold-reads soak check-bench fmt fix bless verify clean
 
 # A line that starts with `##@` is a heading, and the text after `##` describes a target.
 help:
@@ -121,7 +121,12 @@ $(INTEROP_VENV)/installed: tests/interop/python/requirements.txt
 	touch $@
 
 interop: $(if $(OPTIMISED),release,build) $(INTEROP_VENV)/installed ## Run real clients and Kafka's tools against real clusters; ONLY='groups and java', WORKERS=3
-	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -k '$(ONLY)' -n $(or $(WORKERS),auto) --dist worksteal
+	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -m 'not full_search' -k '$(ONLY)' \
+		-n $(or $(WORKERS),auto) --dist worksteal
+
+interop-searches: $(if $(OPTIMISED),release,build) $(INTEROP_VENV)/installed ## Run whole searches of broken and correct services, for hours; ONLY=outbox
+	GREGOR=$(SERVER) $(INTEROP_VENV)/bin/pytest tests/interop -m full_search -k '$(ONLY)' \
+		-n $(or $(WORKERS),auto) --dist worksteal
 
 conformance: $(if $(OPTIMISED),release,server) ## Run Apache Kafka's own integration tests on gregor; ONLY=TransactionsTest, ARGS=--resume
 	GREGOR=$(SERVER) tests/conformance/run $(ARGS) $(if $(ONLY),'$(ONLY)')

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from test_services import EXAMPLE, FAILED, INCONCLUSIVE, TOPICS, UNUSABLE, python, sim, wait_until  # noqa: F401
+from test_services import EXAMPLE, FAILED, HOLD, INCONCLUSIVE, TOPICS, UNUSABLE
+from test_services import explanation_of, python, sim, wait_until  # noqa: F401
 
 pytestmark = pytest.mark.services
 
@@ -76,10 +77,11 @@ def redis(require):
 
 @dataclass
 class Twins:
-    """A service that loses records, a part of the explanation that it must get, and its fix."""
+    """A service that loses records, the fault that shows it, a part of the explanation that it must get, and its fix."""
 
     options: list[str]
     faulty: list[str]
+    fault: str
     cause: str
     fixed: list[str]
     #: The fixture of its database.
@@ -100,24 +102,39 @@ def posted(name):
 ROWS = ["--effects", "psql {database} -Atc 'SELECT id FROM orders'"]
 OUTBOX = ["--input-command", "psql {database} -c \"INSERT INTO outbox (event) VALUES ('{id}')\""]
 WITH_URL = ["env", "DATABASE_URL={database}"]
+PENDING = ["--pending", "psql {database} -Atc 'SELECT event FROM outbox WHERE NOT done'"]
+REFUSAL = "INVALID_RECORD for Produce 2"
 CASES = {
-    "early_response": Twins(posted("signups"), example("signup"), "with status 201", example("signup_fixed")),
+    "early_response": Twins(posted("signups"), example("signup"), HOLD, "with status 201", example("signup_fixed")),
     "webhook": Twins(
-        ["--input-topic", "orders", "--webhook"], example("notifier"), "failed with status", example("notifier_fixed")
+        ["--input-topic", "orders", "--webhook"],
+        example("notifier"),
+        "status 500 for Webhook POST of input 9",
+        "failed with status",
+        example("notifier_fixed"),
+    ),
+    "dead_letter": Twins(
+        ["--input-topic", "in", "--webhook", "--dead-letter-topic", "dlq"],
+        python("dead_letters", "--unchecked"),
+        "status 500 for Webhook POST of input 9 + refuse Produce to dlq",
+        "The dead letter of gr-",
+        python("dead_letters"),
     ),
     "dual_write": Twins(
         [*posted("orders"), *ROWS, "--value", '{"id": "{id}", "item": "lamp"}'],
         WITH_URL + example("orders"),
+        "kill after Database COMMIT of INSERT orders of input 9",
         "COMMIT of INSERT orders took effect",
         WITH_URL + example("orders_fixed"),
         "postgres",
     ),
     "id_in_response": Twins(
-        posted("out"), python("receipt_api", "--respond-first"), "The service knows gr-", python("receipt_api")
+        posted("out"), python("receipt_api", "--respond-first"), HOLD, "The service knows gr-", python("receipt_api")
     ),
     "id_in_statement": Twins(
         [*posted("out"), "--effects", "psql {database_name} -Atc 'SELECT id FROM tickets'"],
         python("numbering_api", "--commit-first"),
+        REFUSAL,
         "The service knows gr-",
         python("numbering_api"),
         "template",
@@ -125,6 +142,7 @@ CASES = {
     "failed_insert": Twins(
         ["--input-topic", "in", *ROWS],
         python("postgres_sink", "--skip-errors"),
+        "cut Database INSERT orders of input 9",
         "INSERT orders failed",
         python("postgres_sink"),
         "postgres",
@@ -132,22 +150,53 @@ CASES = {
     "outbox": Twins(
         [*OUTBOX, "--output-topic", "out"],
         python("claiming_relay", "--delete-first"),
+        "kill before Produce 2",
         "DELETE outbox took effect",
         python("claiming_relay"),
         "postgres",
     ),
-    "seen": Twins(TOPICS, python("redis_filter", "--mark-first"), "SET took effect", python("redis_filter"), "redis"),
+    "marked_outbox": Twins(
+        [*OUTBOX, *PENDING, "--output-topic", "out"],
+        python("marking_relay", "--flush-timeout"),
+        "hold Produce 2 and kill when its row changes",
+        "UPDATE outbox took effect",
+        python("marking_relay"),
+        "postgres",
+    ),
+    "seen": Twins(
+        TOPICS,
+        python("redis_filter", "--mark-first"),
+        "kill after Database SET of input 9",
+        "SET took effect",
+        python("redis_filter"),
+        "redis",
+    ),
 }
 
 
+@pytest.mark.parametrize("is_searched", [False, pytest.param(True, marks=pytest.mark.full_search)], ids=["fault", "search"])
 @pytest.mark.parametrize("twins", CASES.values(), ids=CASES)
-def test_loss_is_found_explained_and_replayed(sim, twins, request):
-    document = sim.search([*twins.all_options(request), "--settles-within", "3s"], twins.faulty, exits=(FAILED,))
+def test_loss_is_found_explained_and_replayed(sim, twins, is_searched, request):
+    only = [] if is_searched else ["--only", twins.fault]
+    document = sim.search([*twins.all_options(request), "--settles-within", "3s", *only], twins.faulty, exits=(FAILED,))
     failure = document["failures"][0]
-    [result] = [result for result in document["results"] if result["variant"] == failure["variant"]]
-    assert failure["name"] == "lost"
-    assert twins.cause in json.dumps(result["service"]["explanation"])
+    assert failure["name"] == "lost" and twins.cause in explanation_of(document, failure)
     sim.assert_replays(failure["folder"])
+
+
+@pytest.mark.parametrize(
+    ("flag", "fault", "pending", "code", "message"),
+    [
+        ("--give-up", REFUSAL, [], INCONCLUSIVE, "write --pending"),
+        ("--give-up", REFUSAL, PENDING, FAILED, "1 record was lost"),
+        ("--never-reconnect", "cut Database UPDATE outbox 2", PENDING, INCONCLUSIVE, "still listed by --pending"),
+    ],
+    ids=["unknown", "given_up", "hung"],
+)
+def test_row_is_pending_or_lost_as_the_command_says(sim, postgres, flag, fault, pending, code, message):
+    options = [*OUTBOX, *pending, *postgres, "--output-topic", "out", "--settles-within", "3s", "--only", fault]
+    stdout, _ = sim.run("service", *options, "--", *python("marking_relay", flag), exits=(code,))
+    assert message in " ".join(stdout.split())
 
 
 @pytest.mark.full_search
@@ -186,7 +235,7 @@ def test_api_must_recover(sim, error, pause, code, message):
 
 @pytest.mark.parametrize(
     ("flag", "code", "message"),
-    [("--long-claims", INCONCLUSIVE, "still in the table 'outbox'"), ("--delete-first", FAILED, "DELETE outbox took effect")],
+    [("--long-claims", INCONCLUSIVE, "may wait in the table 'outbox'"), ("--delete-first", FAILED, "DELETE outbox took effect")],
 )
 def test_unsent_row_is_lost_only_when_it_is_gone(sim, postgres, flag, code, message):
     _, database, _, setup = postgres
@@ -214,7 +263,7 @@ def test_password_stays_out_of_the_run_directory(sim, postgres, monkeypatch):
     twins = CASES["failed_insert"]
     server = [word.replace("postgres://", "postgres://test:sesame@") for word in postgres]
     prints_url = ["sh", "-c", 'echo $GREGOR_DATABASE; exec "$@"', "sh", *twins.faulty]
-    document = sim.search([*twins.options, *server, "--settles-within", "3s"], prints_url, exits=(FAILED,))
+    document = sim.search([*twins.options, *server, "--settles-within", "3s", "--only", twins.fault], prints_url, exits=(FAILED,))
     folder = sim.directory / document["failures"][0]["folder"]
     assert "sesame" not in json.dumps(document)
     assert [path.name for path in folder.iterdir() if b"sesame" in path.read_bytes()] == []

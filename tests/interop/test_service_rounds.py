@@ -1,5 +1,6 @@
 """One process of a service meets many faults, and a failure is repeated alone."""
 
+import json
 import re
 import tomllib
 
@@ -15,11 +16,12 @@ def scenario_of(sim, failure):
     return tomllib.loads((sim.directory / failure["folder"] / "scenario.toml").read_text())
 
 
-def test_slow_service_is_started_three_times_for_a_loss_that_needs_no_kill(sim):
+def test_runs_of_slow_service_overlap_and_its_failure_is_repeated_alone(sim):
     command = python("tiring", "--start-seconds", 8, "--careless-after", 0)
-    [failure] = sim.search(QUICK, command, exits=(FAILED,))["failures"]
-    # Without faults, with many, and with the one that has failed.
-    assert len((sim.directory / "starts").read_text().split()) == 3
+    stdout, _ = sim.run("service", "-o", "json", "--jobs", 3, *QUICK, "--", *command, exits=(FAILED,))
+    [failure] = json.loads(stdout)["failures"]
+    # Three times without faults, once for each job, and once with the fault that has failed.
+    assert len((sim.directory / "starts").read_text().split()) >= 7
     assert len(scenario_of(sim, failure)["timeline"]) == 1
     assert len([path for path in (sim.directory / "gregor-runs").iterdir() if path.is_dir()]) == 1
     sim.assert_replays(failure["folder"])

@@ -1,6 +1,5 @@
 """The commands of the guide for Spring Boot find the mistake of examples/spring, and pass its fix."""
 
-import json
 import os
 import shlex
 import shutil
@@ -10,12 +9,13 @@ import pytest
 
 from processes import run
 from test_service_calls import postgres  # noqa: F401
-from test_services import FAILED, ROOT, sim  # noqa: F401
+from test_services import FAILED, ROOT, explanation_of, sim  # noqa: F401
 from test_testkit import snippets
 
 pytestmark = pytest.mark.services
 EXAMPLE = ROOT / "examples/spring"
 GUIDE = ROOT / "docs/service-jvm.md"
+FAULT = "INVALID_RECORD for Produce 2"
 PREPARE, SEARCH, FIX, ARCHIVE = snippets(GUIDE, "sh")
 
 
@@ -50,12 +50,12 @@ def test_guide_shows_relay_of_example():
     assert textwrap.indent(loop, " " * 8) in (EXAMPLE / "src/main/java/shop/OutboxRelay.java").read_text()
 
 
-def test_early_delete_is_found_explained_and_replayed(sim, shell):
-    document = search(sim, SEARCH, exits=(FAILED,))
+@pytest.mark.parametrize("is_searched", [False, pytest.param(True, marks=pytest.mark.full_search)], ids=["fault", "search"])
+def test_early_delete_is_found_explained_and_replayed(sim, shell, is_searched):
+    command = SEARCH if is_searched else SEARCH.replace("--copy-database", f"--copy-database --only '{FAULT}'")
+    document = search(sim, command, exits=(FAILED,))
     failure = document["failures"][0]
-    [result] = [result for result in document["results"] if result["variant"] == failure["variant"]]
-    assert failure["name"] == "lost"
-    assert "DELETE outbox took effect" in json.dumps(result["service"]["explanation"])
+    assert failure["name"] == "lost" and "DELETE outbox took effect" in explanation_of(document, failure)
     sim.assert_replays(failure["folder"])
 
 

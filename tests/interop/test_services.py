@@ -1,6 +1,6 @@
 """`gregor sim service` finds the mistakes that are planted in services/, and does not accuse their correct twins.
 
-`-m 'services and not full_search'` leaves out the searches that take several minutes each.
+`make interop` runs each mistake under the fault that exposes it. `make interop-searches` runs the whole searches.
 """
 
 import json
@@ -57,6 +57,8 @@ class Case:
     failure: str
     #: A part of the explanation.
     cause: str
+    #: The fault of the search that exposes the mistake.
+    fault: str
     #: The language whose clients must be installed.
     needs: str | None = None
 
@@ -71,36 +73,60 @@ KIP_1071 = [*JAVA, "-Dgroup.protocol=streams", "StreamsRelay", "exactly_once_v2"
 KIP_848 = ["-C", "group.protocol=consumer"]
 NO_IDEMPOTENCE = "-P enable.idempotence=false"
 COMMITS_FIRST = "before its output was stored"
+HOLD = "hold Produce 1 and kill when exposed"
+BEFORE_COMMIT = "kill before OffsetCommit 2"
+AFTER_TRANSACTION = "kill after EndTxn 2"
+REBALANCE = "restart an instance while another is busy after Fetch 2"
 CASES = {
-    "commit_first": Case(TOPICS, RELAY, "--commit-first", "lost", COMMITS_FIRST),
-    "handoff": Case(TOPICS, python("handoff"), "--auto-store", "lost", COMMITS_FIRST),
-    "unchecked": Case(TOPICS, python("unchecked"), "--ignore-reports", "lost", "went on without it"),
-    "retry": Case([*TOPICS, "--no-retry-duplicates"], RELAY, NO_IDEMPOTENCE, "duplicated", "not idempotent"),
-    "retry_order": Case(
-        [*TOPICS, "--ordered"], [*RELAY, "-P", "batch.num.messages=1"], NO_IDEMPOTENCE, "reordered", "overtook"
+    "commit_first": Case(TOPICS, RELAY, "--commit-first", "lost", COMMITS_FIRST, HOLD),
+    "handoff": Case(TOPICS, python("handoff"), "--auto-store", "lost", COMMITS_FIRST, HOLD),
+    "unchecked": Case(
+        TOPICS, python("unchecked"), "--ignore-reports", "lost", "went on without it", "INVALID_RECORD for Produce 2"
     ),
-    "txn_offsets": Case(EXACTLY_ONCE, python("txn_offsets"), "--commit-outside", "duplicated", "transaction"),
-    "database": Case(ROWS, python("database"), "--no-key", "duplicated", "the effect took place"),
-    "database_check": Case(ROW_COUNT, python("database"), "--no-key", "check", "delivered again"),
-    "java_offset": Case(EXACTLY_ONCE, JAVA_RELAY, "--last-offset", "duplicated", "offset", "java"),
-    "java_isolation": Case(EXACTLY_ONCE, JAVA_RELAY, "--default-isolation", "aborted_read", "read_uncommitted", "java"),
-    "java_streams": Case(EXACTLY_ONCE, STREAMS, "at_least_once", "duplicated", "Without transactions", "java"),
-    "kip_1071": Case(EXACTLY_ONCE, KIP_1071, "at_least_once", "duplicated", "Without transactions", "java"),
-    "go": Case(TOPICS, ["relay"], "--read-message", "lost", COMMITS_FIRST, "go"),
-    "node": Case(TOPICS, ["node", str(SERVICES / "relay.js")], "--no-await", "lost", COMMITS_FIRST, "node"),
-    "revocation": Case(TOPICS + TWO_INSTANCES, python("revocation"), "--cancel", "lost", "rebalance"),
-    "revocation_848": Case(TOPICS + TWO_INSTANCES, python("revocation", "--kip-848"), "--cancel", "lost", "rebalance"),
-    "zombie": Case(EXACTLY_ONCE + TWO_INSTANCES, python("zombie"), "--no-generation", "duplicated", "generation"),
-    "acks_1": Case(TOPICS, RELAY, NO_IDEMPOTENCE + " -P acks=1", "lost", "written with acks=1"),
-    "latest": Case(TOPICS, RELAY, "-C auto.offset.reset=latest", "lost", "started again at its end"),
-    "kip_848": Case(TOPICS, RELAY + KIP_848, "--commit-first", "lost", COMMITS_FIRST),
-    "fan_out": Case(FAN_OUT, python("router"), "--forget-audit", "lost", COMMITS_FIRST),
-    "avro": Case(AVRO, python("avro_billing"), "--commit-first", "lost", COMMITS_FIRST),
-    "share": Case(TOPICS, python("share_worker"), "--accept-first", "lost", COMMITS_FIRST),
-    "only_produces": Case(["--output-topic", "out"], python("importer"), "--checkpoint-first", "lost", "as sent"),
+    "flush_timeout": Case(TOPICS, python("unchecked"), "--flush-timeout", "lost", COMMITS_FIRST, HOLD),
+    "retry": Case(
+        [*TOPICS, "--no-retry-duplicates"], RELAY, NO_IDEMPOTENCE, "duplicated", "not idempotent", "lose the response to Produce 2"
+    ),
+    "retry_order": Case(
+        [*TOPICS, "--ordered"],
+        [*RELAY, "-P", "batch.num.messages=1"],
+        NO_IDEMPOTENCE,
+        "reordered",
+        "overtook",
+        "NOT_LEADER_OR_FOLLOWER for Produce 1",
+    ),
+    "txn_offsets": Case(EXACTLY_ONCE, python("txn_offsets"), "--commit-outside", "duplicated", "transaction", AFTER_TRANSACTION),
+    "database": Case(ROWS, python("database"), "--no-key", "duplicated", "the effect took place", BEFORE_COMMIT),
+    "database_check": Case(ROW_COUNT, python("database"), "--no-key", "check", "delivered again", BEFORE_COMMIT),
+    "java_offset": Case(EXACTLY_ONCE, JAVA_RELAY, "--last-offset", "duplicated", "offset", AFTER_TRANSACTION, "java"),
+    "java_isolation": Case(
+        EXACTLY_ONCE,
+        JAVA_RELAY,
+        "--default-isolation",
+        "aborted_read",
+        "read_uncommitted",
+        "abort an input transaction after Fetch 2",
+        "java",
+    ),
+    "java_streams": Case(EXACTLY_ONCE, STREAMS, "at_least_once", "duplicated", "Without transactions", "kill after Produce 2", "java"),
+    "kip_1071": Case(EXACTLY_ONCE, KIP_1071, "at_least_once", "duplicated", "Without transactions", "kill after Produce 2", "java"),
+    "go": Case(TOPICS, ["relay"], "--read-message", "lost", COMMITS_FIRST, HOLD, "go"),
+    "node": Case(TOPICS, ["node", str(SERVICES / "relay.js")], "--no-await", "lost", COMMITS_FIRST, HOLD, "node"),
+    "revocation": Case(TOPICS + TWO_INSTANCES, python("revocation"), "--cancel", "lost", "rebalance", REBALANCE),
+    "revocation_848": Case(TOPICS + TWO_INSTANCES, python("revocation", "--kip-848"), "--cancel", "lost", "rebalance", REBALANCE),
+    "zombie": Case(
+        EXACTLY_ONCE + TWO_INSTANCES, python("zombie"), "--no-generation", "duplicated", "generation", "pause an instance before Produce 2"
+    ),
+    "acks_1": Case(TOPICS, RELAY, NO_IDEMPOTENCE + " -P acks=1", "lost", "written with acks=1", "leader: isolate before Produce 2"),
+    "latest": Case(TOPICS, RELAY, "-C auto.offset.reset=latest", "lost", "started again at its end", "kill before the first commit"),
+    "kip_848": Case(TOPICS, RELAY + KIP_848, "--commit-first", "lost", COMMITS_FIRST, HOLD),
+    "fan_out": Case(FAN_OUT, python("router"), "--forget-audit", "lost", COMMITS_FIRST, "hold Produce to audit and kill when exposed"),
+    "avro": Case(AVRO, python("avro_billing"), "--commit-first", "lost", COMMITS_FIRST, HOLD),
+    "share": Case(TOPICS, python("share_worker"), "--accept-first", "lost", COMMITS_FIRST, HOLD),
+    "only_produces": Case(["--output-topic", "out"], python("importer"), "--checkpoint-first", "lost", "as sent", "kill before Produce 2"),
 }
 #: The cases whose correct service and options are those of another case.
-SHARED_TWINS = {"java_isolation", "acks_1", "latest"}
+SHARED_TWINS = {"flush_timeout", "java_isolation", "acks_1", "latest"}
 
 
 class Simulator:
@@ -166,6 +192,31 @@ def problems_except_stalls(document):
     return [problem for problem in document["problems"] if not re.search(hang, problem)]
 
 
+def explanation_of(document, failure):
+    [result] = [result for result in document["results"] if result["variant"] == failure["variant"]]
+    return json.dumps(result["service"]["explanation"])
+
+
+@pytest.mark.parametrize("case", CASES, indirect=True)
+def test_mistake_shows_under_its_fault(sim, case):
+    options = [*case.options, "--settles-within", "3s", "--only", case.fault]
+    document = sim.search(options, case.faulty_command(), exits=(FAILED,))
+    [failure] = document["failures"]
+    assert failure["name"] == case.failure and case.cause in explanation_of(document, failure)
+    sim.assert_replays(failure["folder"])
+
+
+def test_accepted_finding_is_named_and_does_not_fail_the_search(sim):
+    command = [*TOPICS, "--settles-within", "3s", "--only", HOLD, "--", *python("relay", "--commit-first")]
+    stdout, _ = sim.run("service", *command, exits=(FAILED,))
+    finding = re.search(r"--accept (lost=\w+)", stdout)[1]
+
+    stdout, _ = sim.run("service", "--accept", finding, "A known risk", *command, exits=(INCONCLUSIVE,))
+    text = " ".join(stdout.split())
+    assert f"Accepted {finding}" in text and "A known risk" in text and "with 1 accepted finding" in text
+
+
+@pytest.mark.full_search
 @pytest.mark.parametrize("case", CASES, indirect=True)
 def test_mistake_is_found_explained_shrunk_and_repeated(sim, case, record_property):
     document = sim.search([*case.options, "--settles-within", "3s"], case.faulty_command(), exits=(FAILED,))
@@ -173,8 +224,7 @@ def test_mistake_is_found_explained_shrunk_and_repeated(sim, case, record_proper
     number = int(re.match(r"run (\d+)", failure["variant"])[1])
     record_property("found in run", number)
     assert failure["name"] == case.failure and number <= 50
-    [result] = [result for result in document["results"] if result["variant"] == failure["variant"]]
-    assert case.cause in json.dumps(result["service"]["explanation"])
+    assert case.cause in explanation_of(document, failure)
     sim.assert_replays(failure["folder"])
 
     sim.run("shrink", failure["folder"])

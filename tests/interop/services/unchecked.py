@@ -2,6 +2,7 @@
 
     --ignore-reports   loses the records that a broker refuses. A missing ACL does not show this, because librdkafka
                        then fails the next send, and the service exits before its commit.
+    --flush-timeout    waits only 10 s for a record, and so commits records that are still in its buffer.
 """
 
 import sys
@@ -18,7 +19,7 @@ while True:
             producer.produce("out", record.value(), record.key(), on_delivery=lambda error, record: None)
         else:
             forward(producer, record)
-        producer.flush()
+        producer.flush(10 if "--flush-timeout" in sys.argv else -1)
         commit_at = commit_at or time.monotonic() + 3
     if commit_at and commit_at < time.monotonic():
         consumer.commit(asynchronous=False)
