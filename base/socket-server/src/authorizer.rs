@@ -246,8 +246,7 @@ impl Authorizer {
         if for_all != Verdict::NotAllowed {
             return for_all;
         }
-        let own =
-            acls.patterns_of(ResourceType::Topic).flat_map(|pattern| pattern.for_principal(&requester.principal.0));
+        let own = acls.topic_acls_for(&requester.principal.0);
         let allowing = own.filter(|acl| acl.permission == AclPermission::Allow && covers(acl, requester, operation));
         let mut verdicts = allowing.map(|acl| {
             // No ACL names this continuation of a prefix, so only the denial of the whole prefix applies to it.

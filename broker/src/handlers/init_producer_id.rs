@@ -58,6 +58,8 @@ pub(super) fn handle(
 fn authorize(context: &RequestContext, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
     match &request.transactional_id {
         Some(id) => context.authorize(AclOperation::Write, Resource::TransactionalId(id.as_str())),
+        // This check takes one lookup, and the next may visit all ACLs of the principal.
+        None if context.is_authorized(AclOperation::IdempotentWrite, Resource::Cluster) => Ok(()),
         None if context.is_authorized(AclOperation::Write, Resource::AnyTopic) => Ok(()),
         None => context.authorize(AclOperation::IdempotentWrite, Resource::Cluster),
     }

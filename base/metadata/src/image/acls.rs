@@ -1,7 +1,7 @@
 //! Pure. The cluster's ACLs, indexed so that the cost of authorizing a request does not grow with their number.
 
 use collections::SortedMap;
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use instrumentation::mutant;
 use protocol::acl::{AclBinding, AclFilter, PatternType, ResourceType, WILDCARD, WILDCARD_PRINCIPAL};
 use std::{ops::Bound, sync::Arc};
@@ -10,6 +10,8 @@ use std::{ops::Bound, sync::Arc};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AclImage {
     patterns: SortedMap<(ResourceType, PatternType), OrdMap<String, PatternAcls>>,
+    /// Each principal, with the type and the name of each topic pattern that has an ACL for it.
+    topic_patterns: OrdSet<(String, PatternType, String)>,
     count: usize,
 }
 
@@ -88,11 +90,22 @@ impl AclImage {
         literal.into_iter().flatten().chain(prefixed)
     }
 
-    /// Returns every pattern of a resource type.
-    pub fn patterns_of(&self, kind: ResourceType) -> impl Iterator<Item = &PatternAcls> {
-        self.patterns
-            .range((kind, PatternType::Literal)..=(kind, PatternType::Prefixed))
-            .flat_map(|(_, by)| by.values())
+    /// Returns the ACLs on topics that name `principal` or the wildcard principal.
+    pub fn topic_acls_for<'a>(&'a self, principal: &str) -> impl Iterator<Item = &'a AclBinding> + use<'a> {
+        let patterns = self.topic_patterns_of(principal).chain(self.topic_patterns_of(WILDCARD_PRINCIPAL));
+        patterns.flat_map(move |(principal, pattern_type, name)| {
+            let pattern = self.pattern(ResourceType::Topic, *pattern_type, name).expect("the pattern has an ACL");
+            pattern.0[principal].iter()
+        })
+    }
+
+    fn topic_patterns_of<'a>(
+        &'a self,
+        principal: &str,
+    ) -> impl Iterator<Item = &'a (String, PatternType, String)> + use<'a> {
+        let principal = principal.to_owned();
+        let first = (principal.clone(), PatternType::Literal, String::new());
+        self.topic_patterns.range(first..).take_while(move |(other, _, _)| *other == principal)
     }
 
     fn pattern(&self, kind: ResourceType, pattern_type: PatternType, name: &str) -> Option<&PatternAcls> {
@@ -100,6 +113,9 @@ impl AclImage {
     }
 
     pub(crate) fn insert(&mut self, acl: AclBinding) {
+        if acl.resource_type == ResourceType::Topic {
+            self.topic_patterns.insert(topic_pattern(&acl));
+        }
         let by_name = self.patterns.entry((acl.resource_type, acl.pattern_type)).or_default();
         let by_principal = &mut by_name.entry(acl.resource_name.clone()).or_default().0;
         let acls = Arc::make_mut(by_principal.entry(acl.principal.clone()).or_default());
@@ -123,6 +139,9 @@ impl AclImage {
         self.count -= 1;
         if acls.is_empty() {
             by_principal.remove(&acl.principal);
+            if acl.resource_type == ResourceType::Topic {
+                self.topic_patterns.remove(&topic_pattern(acl));
+            }
         }
         if by_principal.is_empty() {
             by_name.remove(&acl.resource_name);
@@ -131,6 +150,10 @@ impl AclImage {
             self.patterns.remove(&key);
         }
     }
+}
+
+fn topic_pattern(acl: &AclBinding) -> (String, PatternType, String) {
+    (acl.principal.clone(), acl.pattern_type, acl.resource_name.clone())
 }
 
 impl FromIterator<AclBinding> for AclImage {
@@ -150,6 +173,20 @@ mod tests {
 
     fn acl((is_prefixed, name): &(bool, String)) -> AclBinding {
         AclBinding::from_wire([2, 3 + i8::from(*is_prefixed), 3, 3], [name, "User:a", "*"]).unwrap()
+    }
+
+    #[test]
+    fn topic_acls_of_principal_are_found_without_patterns_of_others() {
+        let of_user = |user: &str, topic: &str| AclBinding::from_wire([2, 3, 3, 3], [topic, user, "*"]).unwrap();
+        let others = (0..1_000).map(|number| of_user(&format!("User:{number}"), &format!("t{number}")));
+        let own = of_user("User:5", "t5");
+        let shared = of_user(WILDCARD_PRINCIPAL, "t7");
+        let mut image: AclImage = others.chain([shared.clone()]).collect();
+        assert_eq!(image.topic_patterns_of("User:5").count(), 1);
+        assert_eq!(image.topic_acls_for("User:5").collect::<Vec<_>>(), [&own, &shared]);
+
+        image.remove(&own);
+        assert_eq!(image.topic_patterns_of("User:5").count(), 0);
     }
 
     proptest! {

@@ -92,6 +92,7 @@ fn any_topic_is_allowed_when_some_allowed_name_is_not_denied() {
     for (acls, expected) in [
         (&[][..], false),
         (&["ALLOW alice * WRITE TOPIC a"], true),
+        (&["ALLOW * * WRITE TOPIC a.."], true),
         (&["ALLOW alice * READ TOPIC a", "ALLOW bob * WRITE TOPIC a"], false),
         (&["ALLOW alice * WRITE TOPIC a", "DENY alice * WRITE TOPIC a"], false),
         (&["ALLOW alice * WRITE TOPIC a..", "DENY alice * WRITE TOPIC a", "DENY alice * WRITE TOPIC ab.."], true),
