@@ -679,3 +679,35 @@ fn directory_writes_checkpoint_while_fsync_hangs_on_another() {
         assert_eq!(written.get("audit", PartitionIndex(0)), Some(Offset(1)));
     });
 }
+
+#[test]
+fn timestamp_lookup_searches_later_segments_when_record_of_first_is_deleted() {
+    use crate::partition::replica::offset_lookup::{LookupOrigin, OffsetSpec};
+
+    run(|| async {
+        let mut fixture = Fixture::new();
+        fixture.start().await;
+        fixture.register();
+        let resource = ConfigResource::Topic("orders".into());
+        fixture.publish(&[Record::Config {
+            resource,
+            name: "internal.segment.bytes".into(),
+            value: Some("400".into()),
+        }]);
+        fixture.create_topic(1, 1);
+        let partition = fixture.await_leader(1).await;
+        for offset in 0..=20 {
+            let timestamp = WallMillis(if offset % 20 == 0 { 9 } else { 0 });
+            let mut builder = BatchBuilder::new(Compression::None);
+            builder.push(timestamp, None, Some(b"value"), &[]);
+            let mut batch = builder.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE).to_vec();
+            let header = BatchHeader::parse(&batch).unwrap();
+            partition.locked().append_as_leader(&mut batch, &[header], Acks::Leader).unwrap();
+        }
+        drop(partition.locked().delete_records(Some(Offset(1))).unwrap());
+        assert!(partition.locked().log().first_segment_lookup(WallMillis(9), Offset(21)).is_partial());
+
+        let found = partition.list_offset(None, OffsetSpec::AtTimestamp(WallMillis(9)), LookupOrigin::Replica).await;
+        assert_eq!(found.unwrap().map(|found| found.offset), Some(Offset(20)));
+    });
+}

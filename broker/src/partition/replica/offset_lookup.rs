@@ -5,6 +5,7 @@
 
 use super::fetching::{FetchError, epoch_end};
 use super::{Partition, Replica};
+use crate::partition::activity::LogGeneration;
 use crate::partition::position::{EpochEnd, IsolationLevel};
 use crate::partition::rejection::FetchRejection;
 use protocol::ids::{LeaderEpoch, Offset, WallMillis};
@@ -13,8 +14,8 @@ use runtime::time::{self, Instant};
 use runtime::{disk, mutant, sometimes};
 use std::ops::ControlFlow;
 use std::time::Duration;
-use storage::ReadError;
-use storage::log::TimestampAndOffset;
+use storage::log::{TimestampAndOffset, TimestampLookup};
+use storage::{Log, LogError, ReadError};
 
 /// How long a request waits for the object store, and holds up the later responses on its connection. Its downloads go on,
 /// so a retry gets further.
@@ -125,24 +126,38 @@ impl Partition {
         Ok(Some(ListedOffset { offset, timestamp: Some(timestamp), leader_epoch: Some(leader_epoch) }))
     }
 
-    /// Finds the first record at or after `timestamp`, or the one with the largest timestamp for `None`. Runs on a disk
-    /// thread.
+    /// Finds the first record at or after `timestamp`, or the one with the largest timestamp for `None`.
     async fn find_timestamp(
         &self,
         current_leader_epoch: Option<LeaderEpoch>,
         timestamp: Option<WallMillis>,
         origin: LookupOrigin,
     ) -> Result<Option<TimestampAndOffset>, FetchError> {
-        let prepare = || {
-            let Replica { state, log, activity, .. } = &*self.lock()?;
-            state.check_epoch(current_leader_epoch, origin != LookupOrigin::Debugger)?;
-            let lookup = match timestamp {
-                Some(timestamp) => Ok(log.timestamp_lookup(timestamp, state.log_end_offset())),
-                None => log.max_timestamp_lookup(state.log_end_offset()),
+        let mut all_segments = false;
+        loop {
+            let prepare = || {
+                let Replica { state, log, activity, .. } = &*self.lock()?;
+                state.check_epoch(current_leader_epoch, origin != LookupOrigin::Debugger)?;
+                let lookup = prepare_lookup(log, timestamp, state.log_end_offset(), all_segments);
+                Ok::<_, FetchError>((lookup, activity.generation()))
             };
-            Ok::<_, FetchError>((lookup, activity.generation()))
-        };
-        let (lookup, generation) = disk::prefetch(DiskWork::Read, prepare).await.unwrap_or_else(prepare)?;
+            let (lookup, generation) = disk::prefetch(DiskWork::Read, prepare).await.unwrap_or_else(prepare)?;
+            let is_partial = lookup.as_ref().is_ok_and(TimestampLookup::is_partial);
+
+            let found = self.run_lookup(lookup, generation).await?;
+            if found.is_some() || !is_partial {
+                return Ok(found);
+            }
+            all_segments = true;
+        }
+    }
+
+    /// Runs a lookup on a disk thread. `generation` is that of the log when the lookup was prepared.
+    async fn run_lookup(
+        &self,
+        lookup: Result<TimestampLookup, LogError>,
+        generation: LogGeneration,
+    ) -> Result<Option<TimestampAndOffset>, FetchError> {
         let mut step = lookup.map(ControlFlow::Continue);
         // Each step is queued separately, so a long search delays other work by only one step and is cancelled with its
         // request.
@@ -161,6 +176,21 @@ impl Partition {
             // The log was truncated or moved; clients retry after this error.
             _ => Err(FetchRejection::NotLeader.into()),
         }
+    }
+}
+
+/// Prepares a lookup by timestamp, or of the largest timestamp for `None`. The first segment that reaches a timestamp
+/// nearly always has the record, so `all_segments` is for a second attempt.
+fn prepare_lookup(
+    log: &Log,
+    timestamp: Option<WallMillis>,
+    bound: Offset,
+    all_segments: bool,
+) -> Result<TimestampLookup, LogError> {
+    match timestamp {
+        Some(timestamp) if all_segments => Ok(log.timestamp_lookup(timestamp, bound)),
+        Some(timestamp) => Ok(log.first_segment_lookup(timestamp, bound)),
+        None => log.max_timestamp_lookup(bound),
     }
 }
 

@@ -140,9 +140,15 @@ fn readable_size(file: &File, size: u64) -> io::Result<u64> {
 impl Log {
     /// Returns the offsets that are known to be damaged, in ascending order.
     pub fn damage(&self) -> Vec<Range<Offset>> {
+        self.damage_up_to(Offset(i64::MAX))
+    }
+
+    /// Like [`Self::damage`], for the segments that start at or below `offset`.
+    pub(super) fn damage_up_to(&self, offset: Offset) -> Vec<Range<Offset>> {
         let start = self.log_start_offset;
         let end = self.log_end_offset();
-        let all = self.segments.iter().flat_map(|segment| &segment.damage);
+        let segments = self.segments.iter().take_while(|segment| segment.base_offset <= offset);
+        let all = segments.flat_map(|segment| &segment.damage);
         let retained = all.map(|damage| damage.offsets.start.max(start)..damage.offsets.end.min(end));
         retained.filter(|offsets| !offsets.is_empty()).collect()
     }

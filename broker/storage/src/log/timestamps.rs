@@ -49,6 +49,8 @@ pub struct TimestampLookup {
     next: BatchPosition,
     /// Whether the scan started at a position from an index, which may be corrupt.
     is_hint: bool,
+    /// Whether the log has later segments that reach the timestamp.
+    is_partial: bool,
     segments: Vec<SegmentView>,
     log_start_offset: Offset,
     bound: Offset,
@@ -94,13 +96,30 @@ impl Log {
     /// Prepares a search for the first record below `bound` whose timestamp is at least `timestamp`
     /// (`UnifiedLog.fetchOffsetByTimestamp`). Reads only indexes, and the batches that confirm their entries.
     pub fn timestamp_lookup(&self, timestamp: WallMillis, bound: Offset) -> TimestampLookup {
-        let segments = self.segments_reaching(timestamp);
+        let segments: Vec<_> = self.segments_reaching(timestamp).collect();
+        self.lookup_at_least(timestamp, &segments, bound, self.damage())
+    }
+
+    /// Like [`Self::timestamp_lookup`], but searches only the first segment that reaches the timestamp, so its cost does
+    /// not depend on the later ones. That segment has the record, unless it was deleted, compacted away or damaged.
+    pub fn first_segment_lookup(&self, timestamp: WallMillis, bound: Offset) -> TimestampLookup {
+        let segments: Vec<_> = self.segments_reaching(timestamp).take(2).collect();
+        let [first, _] = segments[..] else { return self.lookup_at_least(timestamp, &segments, bound, self.damage()) };
+        let damage = self.damage_up_to(first.end_offset);
+        TimestampLookup { is_partial: true, ..self.lookup_at_least(timestamp, &[first], bound, damage) }
+    }
+
+    fn lookup_at_least(
+        &self,
+        timestamp: WallMillis,
+        segments: &[&Segment],
+        bound: Offset,
+        damage: Vec<Range<Offset>>,
+    ) -> TimestampLookup {
         let position =
             segments.first().map_or(0, |first| first.position_for_timestamp(timestamp, self.log_start_offset));
-        TimestampLookup {
-            is_hint: position > 0,
-            ..self.lookup(Target::AtLeast(timestamp), (0, position), &segments, bound)
-        }
+        let lookup = self.lookup(Target::AtLeast(timestamp), (0, position), segments, bound, damage);
+        TimestampLookup { is_hint: position > 0, ..lookup }
     }
 
     /// Prepares a search for the first record with the log's largest timestamp, if it is below `bound` (KIP-734).
@@ -108,26 +127,34 @@ impl Log {
     /// # Errors
     /// On an I/O error, or if a header is corrupt.
     pub fn max_timestamp_lookup(&self, bound: Offset) -> Result<TimestampLookup, LogError> {
-        let segments = self.segments_reaching(WallMillis(0));
+        let segments: Vec<_> = self.segments_reaching(WallMillis(0)).collect();
         // Among segments with the same largest timestamp, choose the earliest.
         let latest = segments.iter().enumerate().rev().max_by_key(|(_, segment)| segment.largest.timestamp);
         if let Some((index, segment)) = latest
             && segment.find(segment.largest.offset)?.is_some()
         {
             let position = segment.position_for_timestamp(segment.largest.timestamp, segment.base_offset);
-            let lookup = self.lookup(Target::FirstBatchWith(segment.largest), (index, position), &segments, bound);
+            let target = Target::FirstBatchWith(segment.largest);
+            let lookup = self.lookup(target, (index, position), &segments, bound, self.damage());
             return Ok(TimestampLookup { is_hint: position > 0, ..lookup });
         }
-        Ok(self.lookup(Target::LargestOfBatch, (segments.len(), 0), &segments, bound))
+        Ok(self.lookup(Target::LargestOfBatch, (segments.len(), 0), &segments, bound, self.damage()))
     }
 
-    fn segments_reaching(&self, timestamp: WallMillis) -> Vec<&Segment> {
+    fn segments_reaching(&self, timestamp: WallMillis) -> impl Iterator<Item = &Segment> {
         let live =
             self.segments.iter().filter(|segment| segment.end_offset > self.log_start_offset && segment.size > 0);
-        live.filter(|segment| segment.largest.timestamp >= timestamp).collect()
+        live.filter(move |segment| segment.largest.timestamp >= timestamp)
     }
 
-    fn lookup(&self, target: Target, next: BatchPosition, segments: &[&Segment], bound: Offset) -> TimestampLookup {
+    fn lookup(
+        &self,
+        target: Target,
+        next: BatchPosition,
+        segments: &[&Segment],
+        bound: Offset,
+        damage: Vec<Range<Offset>>,
+    ) -> TimestampLookup {
         let view = |segment: &&Segment| SegmentView {
             file: segment.file.clone(),
             stem: segment.stem().clone(),
@@ -141,16 +168,27 @@ impl Log {
             target,
             next,
             is_hint: false,
+            is_partial: false,
             segments: segments.iter().map(view).collect(),
             log_start_offset: self.log_start_offset,
             bound,
-            damage: self.damage().into_iter().filter(|damage| Some(damage.end) > self.removed_below()).collect(),
+            damage: damage.into_iter().filter(|damage| Some(damage.end) > self.removed_below()).collect(),
             undecodable_logged: self.undecodable_logged.clone(),
         }
     }
 }
 
 impl TimestampLookup {
+    /// Returns whether the search leaves out later segments. If it finds nothing, [`Log::timestamp_lookup`] still may.
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
+    /// Returns the number of segments that the search holds.
+    pub fn segment_count(&self) -> usize {
+        self.segments.len()
+    }
+
     /// Scans a bounded number of headers and decodes at most one batch. Returns the result or the remaining search.
     ///
     /// # Errors
@@ -165,6 +203,7 @@ impl TimestampLookup {
             (found, _) => found?,
         };
         if let ControlFlow::Break(found) = found
+            && (found.is_some() || !self.is_partial)
             && let Some(damage) =
                 self.damage.iter().find(|damage| damage.end == found.map_or(self.bound, |it| it.offset))
         {

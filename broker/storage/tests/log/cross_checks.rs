@@ -254,6 +254,24 @@ fn timestamp_lookup_skips_no_record_when_time_index_has_flipped_bit() {
 }
 
 #[test]
+fn first_segment_lookup_holds_one_segment_however_many_follow() {
+    simulated(1, |disk, _| async move {
+        let mut log = create(&disk, tiny_config()).await;
+        for timestamp in 0..200 {
+            leader_append(&mut log, plain_batch(1, timestamp), 0).expect("disk is healthy");
+        }
+        assert!(log.segment_count() > 10);
+
+        for timestamp in 0..200 {
+            let lookup = log.first_segment_lookup(WallMillis(timestamp), log.log_end_offset());
+            assert_eq!(lookup.segment_count(), 1);
+            let found = search(lookup).expect("disk is healthy");
+            assert_eq!(found.map(|record| record.offset), Some(Offset(timestamp)));
+        }
+    });
+}
+
+#[test]
 fn timestamp_lookups_find_first_record_when_time_index_names_later_batch_with_same_timestamp() {
     simulated(1, |disk, device| async move {
         let config = || LogConfig { index_interval_bytes: 1, ..LogConfig::default() };
