@@ -136,18 +136,41 @@ impl OffsetStore {
         self.entries(group).map(|(topic, partition, _)| tombstone(&id, topic, partition)).collect()
     }
 
-    /// Returns tombstones for the committed and pending offsets of deleted topics
+    /// Returns tombstones for the committed and pending offsets of the topics in `deleted`, and visits only their groups
     /// (`OffsetMetadataManager.onPartitionsDeleted`). `current_id` returns the id of the topic that now has a given
-    /// name. An offset without a topic id is deleted if its topic is in `deleted`.
+    /// name: an offset with that id stays.
     pub fn topic_tombstones(
         &self,
         deleted: &SortedSet<TopicName>,
         current_id: impl Fn(&TopicName) -> Option<TopicId>,
     ) -> Vec<Record> {
+        self.tombstones_where(self.groups_of(deleted).into_iter(), |topic, oldest| {
+            deleted.contains(topic) && oldest.topic_id.is_none_or(|id| Some(id) != current_id(topic))
+        })
+    }
+
+    /// Returns tombstones for all offsets whose topic id is not the one that `current_id` returns for the topic's name.
+    /// An offset without a topic id stays.
+    pub fn stale_tombstones(&self, current_id: impl Fn(&TopicName) -> Option<TopicId>) -> Vec<Record> {
+        self.tombstones_where(self.groups(), |topic, oldest| {
+            oldest.topic_id.is_some_and(|id| Some(id) != current_id(topic))
+        })
+    }
+
+    /// Returns the groups that have a committed or pending offset for one of these topics.
+    fn groups_of<'a>(&'a self, topics: &'a SortedSet<TopicName>) -> SortedSet<&'a GroupId> {
+        topics.iter().flat_map(|topic| self.committed.groups_of(topic).chain(self.pending.groups_of(topic))).collect()
+    }
+
+    fn tombstones_where<'a>(
+        &self,
+        groups: impl Iterator<Item = &'a GroupId>,
+        is_deleted: impl Fn(&TopicName, &CommittedOffset) -> bool,
+    ) -> Vec<Record> {
         let mut records = Vec::new();
-        for group in self.groups() {
+        for group in groups {
             for (topic, partition, oldest) in self.entries(group) {
-                if oldest.topic_id.map_or_else(|| deleted.contains(topic), |id| Some(id) != current_id(topic)) {
+                if is_deleted(topic, oldest) {
                     records.push(tombstone(group, topic, partition));
                 }
             }
@@ -289,6 +312,22 @@ mod tests {
         assert_eq!(offsets.topic_tombstones(&SortedSet::from(["b".into()]), |_| None).len(), 2);
         assert_eq!(offsets.group_tombstones("g").len(), 3);
         assert_eq!(offsets.group_tombstones("unknown").len(), 0);
+    }
+
+    #[test]
+    fn topic_deletion_visits_only_groups_with_offsets_of_that_topic() {
+        let mut offsets = offsets();
+        let value = committed(1, 0, None);
+        for number in 0..100 {
+            offsets.apply(&format!("other-{number}").into(), &"c".into(), PartitionIndex(0), Some(&value));
+        }
+        offsets.apply_transactional(ProducerId(1), ("h".into(), "b".into(), PartitionIndex(0)), value);
+        let deleted = SortedSet::from([TopicName::from("b"), TopicName::from("unused")]);
+        assert_eq!(offsets.groups_of(&deleted).len(), 2);
+
+        offsets.end_transaction(ProducerId(1), TransactionResult::Abort);
+        offsets.apply(&"g".into(), &"b".into(), PartitionIndex(0), None);
+        assert_eq!(offsets.groups_of(&deleted).len(), 0);
     }
 
     #[test]

@@ -443,9 +443,21 @@ impl GroupShard {
     }
 
     /// Removes the offsets and share partitions of deleted topics immediately, and returns the records. An offset
-    /// without a topic id is removed if its topic's name is in `deleted`.
+    /// that was committed for a later topic of the same name stays.
     pub fn remove_deleted_topics(&mut self, deleted: &SortedSet<TopicName>, topics: &dyn Topics) -> Vec<Record> {
-        let mut records = self.offsets.topic_tombstones(deleted, |name| topics.topic(name).map(|topic| topic.id));
+        let tombstones = self.offsets.topic_tombstones(deleted, |name| topics.topic(name).map(|topic| topic.id));
+        self.remove_topic_state(tombstones, topics)
+    }
+
+    /// Like [`Self::remove_deleted_topics`], for the topics that were deleted before the shard was loaded. It compares
+    /// the topic id of every offset.
+    pub fn remove_stale_topics(&mut self, topics: &dyn Topics) -> Vec<Record> {
+        let tombstones = self.offsets.stale_tombstones(|name| topics.topic(name).map(|topic| topic.id));
+        self.remove_topic_state(tombstones, topics)
+    }
+
+    /// Adds the removal of share partitions without a topic to `records`, and applies them.
+    fn remove_topic_state(&mut self, mut records: Vec<Record>, topics: &dyn Topics) -> Vec<Record> {
         for id in self.share_group_ids() {
             let mut draft = self.share_draft(id);
             draft.remove_deleted_topics(topics);

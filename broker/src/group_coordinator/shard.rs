@@ -7,7 +7,6 @@ use crate::coordinator::{CoordinatorShard, OperationOutcome, Shard, ShardContext
 use crate::event::{GroupOperationEvent, ReplicaEvent};
 use crate::partition::purgatory::CommitAction;
 use bytes::Bytes;
-use collections::SortedSet;
 use groups::{
     record::{Record, ShareRecord},
     shard::{DelayedResponse, GroupShard, GroupType, PreparedChange},
@@ -73,7 +72,7 @@ impl CoordinatorShard for GroupShard {
         Ok(())
     }
 
-    #[mutant("share-initialization-not-resumed", pending => SortedSet::new())]
+    #[mutant("share-initialization-not-resumed", pending => collections::SortedSet::new())]
     fn on_loaded(
         loader: GroupLoader,
         context: &ShardContext<Self>,
@@ -97,7 +96,7 @@ impl CoordinatorShard for GroupShard {
         let image = context.partitions.context().image.get();
         let shards = image.topic(tp.topic_id).map_or(1, |topic| topic.partition_count().max(1));
         groups.start_history(HISTORY_BYTES_MAX / shards, &topics(context), clock.wall);
-        let tombstones = groups.remove_deleted_topics(&SortedSet::new(), &topics(context));
+        let tombstones = groups.remove_stale_topics(&topics(context));
         if !tombstones.is_empty() {
             tracing::warn!(partition = %tp, records = tombstones.len(), "group coordinator deletes offsets of deleted topics");
         }

@@ -63,6 +63,10 @@ impl PendingOffsets {
         self.by_key.groups().keys()
     }
 
+    pub(super) fn groups_of<'a>(&'a self, topic: &'a TopicName) -> impl Iterator<Item = &'a GroupId> {
+        self.by_key.groups_of(topic)
+    }
+
     pub(super) fn has_group(&self, group: &str) -> bool {
         self.by_key.groups().contains_key(group)
     }

@@ -51,7 +51,7 @@ fn remove_deleted_topics_removes_offset_only_when_its_topic_id_is_gone() {
     committed(&mut shard, "g", 0);
     // The offset was committed after the topic was recreated.
     assert_eq!(shard.remove_deleted_topics(&SortedSet::from(["orders".into()]), &Orders), []);
-    assert_eq!(shard.remove_deleted_topics(&SortedSet::new(), &Recreated), [orders_tombstone()]);
+    assert_eq!(shard.remove_deleted_topics(&SortedSet::from(["orders".into()]), &Recreated), [orders_tombstone()]);
     assert_eq!(shard.offsets_of("g"), None);
 }
 
@@ -64,7 +64,7 @@ fn offset_with_own_retention_time_is_removed_when_topic_was_recreated_before_loa
     let mut next = shard();
     next.load(decoded);
     next.loaded(clock(0));
-    assert_eq!(next.remove_deleted_topics(&SortedSet::new(), &Recreated), [orders_tombstone()]);
+    assert_eq!(next.remove_stale_topics(&Recreated), [orders_tombstone()]);
 }
 
 #[test]

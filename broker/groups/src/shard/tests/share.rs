@@ -106,7 +106,7 @@ impl Fixture {
     fn resize(&mut self, partitions: usize) {
         self.topics = Partitions(partitions);
         self.shard.on_topics_changed(&["orders".into()].into());
-        let records = self.shard.remove_deleted_topics(&SortedSet::new(), &self.topics);
+        let records = self.shard.remove_stale_topics(&self.topics);
         self.write(((), Effects { records, ..Effects::default() }));
     }
 }

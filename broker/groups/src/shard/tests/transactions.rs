@@ -103,10 +103,11 @@ fn retention_keeps_expired_offset_only_while_its_partition_is_pending() {
 
 #[test]
 fn deleted_pending_offset_does_not_return_at_commit_marker() {
-    let deletions: [fn(&mut GroupShard) -> Vec<Record>; 3] = [
+    let deletions: [fn(&mut GroupShard) -> Vec<Record>; 4] = [
         |shard| shard.delete("g").1.records,
         |shard| shard.delete_offsets(&"g".into(), &[0, 1].map(|at| ("orders".into(), PartitionIndex(at)))).1.records,
-        |shard| shard.remove_deleted_topics(&SortedSet::new(), &Recreated),
+        |shard| shard.remove_deleted_topics(&SortedSet::from(["orders".into()]), &Recreated),
+        |shard| shard.remove_stale_topics(&Recreated),
     ];
     for delete in deletions {
         let mut shard = shard();
@@ -131,7 +132,7 @@ fn transactional_commit_to_recreated_topic_waits_for_deletion_of_earlier_offset(
     };
     assert_eq!(commits(&mut shard, producer()), Ok(vec![ErrorCode::UnknownTopicOrPartition]));
     assert_eq!(commits(&mut shard, non_member()), Ok(vec![ErrorCode::None]));
-    shard.remove_deleted_topics(&SortedSet::new(), &Recreated);
+    shard.remove_deleted_topics(&SortedSet::from(["orders".into()]), &Recreated);
     assert_eq!(commits(&mut shard, producer()), Ok(vec![ErrorCode::None]));
 }
 
