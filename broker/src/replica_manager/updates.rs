@@ -56,7 +56,7 @@ impl ReplicaManager {
         });
         if !reconfigured.is_empty() {
             // Replicas whose partition also changed received both changes atomically above.
-            self.reconfigure(&reconfigured, &changes.partitions);
+            self.reconfigure(image, &reconfigured, &changes.partitions);
         }
         if have_brokers_changed {
             let mut others: Vec<_> = self.replicas.lock().hosted.keys().copied().collect();
@@ -114,17 +114,32 @@ impl ReplicaManager {
     }
 
     /// Applies changed configurations to the affected replicas, skipping those in `except`.
-    fn reconfigure(self: &Arc<Self>, reconfigured: &ConfigChanges, except: &SortedSet<TopicPartition>) {
-        let affected = self.all().into_iter().filter(|partition| reconfigured.affects(partition));
-        self.update_each(
-            affected.map(|partition| partition.id()).filter(|tp| !except.contains(tp)),
-            |this, image, tp| {
-                if let Some(partition) = this.get(tp) {
-                    reachable!("replica configuration changed");
-                    this.configure(image, &partition);
-                }
-            },
-        );
+    fn reconfigure(self: &Arc<Self>, image: &Image, reconfigured: &ConfigChanges, except: &SortedSet<TopicPartition>) {
+        let mut affected = self.partitions_to_reconfigure(image, reconfigured);
+        affected.retain(|tp| !except.contains(tp) && self.get(*tp).is_some());
+        self.update_each(affected, |this, image, tp| {
+            if let Some(partition) = this.get(tp) {
+                reachable!("replica configuration changed");
+                this.configure(image, &partition);
+            }
+        });
+    }
+
+    /// Returns the partitions to which changed configurations apply. This broker need not have a replica of each.
+    pub(super) fn partitions_to_reconfigure(
+        &self,
+        image: &Image,
+        reconfigured: &ConfigChanges,
+    ) -> SortedSet<TopicPartition> {
+        if reconfigured.all_topics {
+            return self.all().iter().map(|partition| partition.id()).collect();
+        }
+        let mut partitions = SortedSet::new();
+        for topic in reconfigured.topics.iter().filter_map(|name| image.topic_by_name(name)) {
+            partitions
+                .extend(topic.partitions().map(|(partition, _)| TopicPartition { topic_id: topic.id, partition }));
+        }
+        partitions
     }
 
     fn on_brokers_changed(&self, tp: TopicPartition) {

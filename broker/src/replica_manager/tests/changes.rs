@@ -62,6 +62,18 @@ fn jobs_visit_only_changed_replicas() {
 }
 
 #[test]
+fn topic_config_change_visits_only_partitions_of_that_topic() {
+    run(|| async {
+        let (mut broker, _) = leader().await;
+        (2..=20).for_each(|topic| broker.create_named(topic, &format!("t{topic}"), 1));
+        broker.await_leader(20).await;
+        let reconfigured = ConfigChanges::new(&SortedSet::from([ConfigResource::Topic("orders".into())]), LOCAL);
+        let visited = broker.partitions().partitions_to_reconfigure(&broker.image, &reconfigured);
+        assert_eq!(visited, SortedSet::from([tp(1)]));
+    });
+}
+
+#[test]
 fn new_leader_schedules_no_job_for_idle_follower() {
     run(|| async {
         let (mut broker, partition) = leader().await;
