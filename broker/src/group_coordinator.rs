@@ -151,6 +151,16 @@ pub fn coordinator_of(image: &Image, group: &str) -> Option<BrokerId> {
     topic.partition(index)?.leader
 }
 
+/// Returns the topics that were created, expanded or deleted. No assignment depends on leaders, replicas or the ISR.
+fn changed_topics(image: &Image, changes: &MetadataChanges) -> SortedSet<TopicName> {
+    let grown = changes.topics_created.iter().chain(&changes.topics_expanded).filter_map(|id| image.topic(*id));
+    grown.chain(changes.topics_removed.values()).map(name_of).collect()
+}
+
+fn name_of(topic: &TopicImage) -> TopicName {
+    TopicName::from(&*topic.name)
+}
+
 /// The group coordinator: one shard for each `__consumer_offsets` partition that this broker leads.
 pub struct GroupCoordinator {
     shards: CoordinatorRuntime<GroupShard>,
@@ -183,7 +193,7 @@ impl GroupCoordinator {
     }
 
     /// Applies a metadata update: leader changes of `__consumer_offsets`, group configuration changes, and created,
-    /// changed or deleted topics.
+    /// expanded or deleted topics.
     pub fn apply(&self, image: &Image, changes: &MetadataChanges) {
         self.shards.apply(image, changes);
         // A shard that is still loading reads the configurations and compares the topic ids when it has loaded.
@@ -205,11 +215,8 @@ impl GroupCoordinator {
                 });
             }
         }
-        let name = |topic: &TopicImage| TopicName::from(&*topic.name);
-        let deleted: SortedSet<TopicName> = changes.topics_removed.values().map(name).collect();
-        let new = changes.topics_created.iter().copied().chain(changes.partitions.iter().map(|tp| tp.topic_id));
-        let mut changed: SortedSet<TopicName> = new.filter_map(|id| image.topic(id)).map(name).collect();
-        changed.extend(changes.topics_removed.values().map(name));
+        let deleted: SortedSet<TopicName> = changes.topics_removed.values().map(name_of).collect();
+        let changed = changed_topics(image, changes);
         if changed.is_empty() {
             return;
         }
@@ -241,5 +248,29 @@ impl GroupCoordinator {
         let topic = image.topic_by_name(OFFSETS_TOPIC).ok_or(ErrorCode::NotCoordinator)?;
         let partition = partition_for(group, topic.partition_count());
         self.shards.shard(partition).ok_or(ErrorCode::NotCoordinator)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replica_manager::tests::{Fixture, leader_change, run};
+
+    #[test]
+    fn groups_are_given_no_topic_when_only_leaders_change() {
+        run(|| async {
+            let mut broker = Fixture::new();
+            broker.start().await;
+            let changed_since =
+                |before: &Image, image: &Image| changed_topics(image, &MetadataChanges::between(before, image));
+
+            let before = broker.image.clone();
+            broker.create_named(1, "orders", 1);
+            assert_eq!(changed_since(&before, &broker.image), SortedSet::from([TopicName::from("orders")]));
+
+            let before = broker.image.clone();
+            broker.publish(&[leader_change(1, Some(2), &[1, 2])]);
+            assert_eq!(changed_since(&before, &broker.image).len(), 0);
+        });
     }
 }

@@ -20,6 +20,8 @@ pub struct MetadataChanges {
     pub brokers: SortedSet<BrokerId>,
     /// Topics that were created.
     pub topics_created: SortedSet<TopicId>,
+    /// Topics that existed before, and have more partitions now.
+    pub topics_expanded: SortedSet<TopicId>,
     /// Topics that were deleted, with their last state.
     pub topics_removed: SortedMap<TopicId, TopicImage>,
     /// Partitions that were created or changed, excluding those of deleted topics.
@@ -54,6 +56,9 @@ impl MetadataChanges {
                     };
                     if before.is_none() {
                         changes.topics_created.insert(topic_id);
+                    }
+                    if before.is_some_and(|before| before.partition_count() != after.partition_count()) {
+                        changes.topics_expanded.insert(topic_id);
                     }
                     let to_tp = |partition| TopicPartition { topic_id, partition };
                     changes.partitions.extend(partitions.into_iter().map(to_tp));

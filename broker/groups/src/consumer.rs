@@ -235,9 +235,9 @@ impl ConsumerGroup {
     /// Notes that these topics were created, deleted or expanded, and returns whether the group subscribes to any of
     /// them. If so, the next heartbeat checks whether the assignment must change (`onNewMetadataImage`,
     /// `requestMetadataRefresh`).
-    #[mutant("group-ignores-changed-topic", self.state.is_subscribed_to(topic) => false)]
+    #[mutant("group-ignores-changed-topic", self.state.is_subscribed_to_any(changed) => false)]
     pub fn on_metadata_change(&mut self, changed: &SortedSet<TopicName>) -> bool {
-        let affected = changed.iter().any(|topic| self.state.is_subscribed_to(topic));
+        let affected = self.state.is_subscribed_to_any(changed);
         self.needs_refresh |= affected;
         affected
     }

@@ -307,6 +307,15 @@ impl ReplicatedGroupState {
         self.subscriptions.contains_key(topic)
     }
 
+    /// Whether the group subscribes to one of these topics. Visits only the smaller of the two sets.
+    pub fn is_subscribed_to_any(&self, topics: &SortedSet<TopicName>) -> bool {
+        if topics.len() <= self.subscriptions.len() {
+            topics.iter().any(|topic| self.is_subscribed_to(topic))
+        } else {
+            self.subscribed_topics().any(|topic| topics.contains(topic))
+        }
+    }
+
     /// Returns the ids of the topics in `known` that a member subscribes to. An unresolved regular expression matches
     /// no topic.
     pub(super) fn subscribed_ids(
