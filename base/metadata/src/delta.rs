@@ -152,7 +152,9 @@ pub fn apply(image: &mut Image, offset: MetadataOffset, record: &Record) {
             let at = state.replicas.iter().position(|replica| replica == broker_id);
             let at = at.unwrap_or_else(|| panic!("broker {broker_id} is not a replica of {topic_id}-{partition}"));
             state.directories.resize(state.replicas.len(), DirectoryId::ZERO);
-            state.directories[at] = *directory;
+            let previous = std::mem::replace(&mut state.directories[at], *directory);
+            image.topics.replica_counts.subtract(&[previous]);
+            image.topics.replica_counts.add(&[*directory]);
         }
         Record::Config { resource, name, value: Some(value) } => image.configs.set(resource, name, value),
         Record::Config { resource, name, value: None } => image.configs.unset(resource, name),
@@ -273,6 +275,7 @@ fn create_partition(image: &mut Image, record: &Record) {
     let topic = topic.unwrap_or_else(|| panic!("Partition refers to unknown topic {topic_id}"));
     let before = topic.partitions.insert(*partition, Arc::new(state));
     assert!(before.is_none(), "partition {topic_id}-{partition} already exists");
+    image.topics.replica_counts.add(directories);
 }
 
 /// Increments the partition epoch of the partition that a record changes, and returns the partition.
@@ -334,15 +337,18 @@ fn change_partition(image: &mut Image, record: &Record) {
     if let Some(leader_recovery_state) = leader_recovery_state {
         state.leader_recovery_state = *leader_recovery_state;
     }
-    if let Some(replicas) = replicas {
-        state.directories = replicas.iter().map(|replica| state.directory_of(*replica)).collect();
-        state.replicas.clone_from(replicas);
-    }
     if let Some(adding_replicas) = adding_replicas {
         state.adding_replicas.clone_from(adding_replicas);
     }
     if let Some(removing_replicas) = removing_replicas {
         state.removing_replicas.clone_from(removing_replicas);
+    }
+    if let Some(replicas) = replicas {
+        let directories: Vec<_> = replicas.iter().map(|replica| state.directory_of(*replica)).collect();
+        let previous = std::mem::replace(&mut state.directories, directories.clone());
+        state.replicas.clone_from(replicas);
+        image.topics.replica_counts.subtract(&previous);
+        image.topics.replica_counts.add(&directories);
     }
 }
 

@@ -104,6 +104,17 @@ impl Image {
         self.topics.by_name.range::<_, str>((Bound::Included(start), Bound::Unbounded)).map(|(name, _)| &**name)
     }
 
+    /// Returns a topic whose name has a dot or an underscore, and equals `name` if the two count as the same character,
+    /// as in metric names (`Topic.hasCollision`).
+    pub fn colliding_topic(&self, name: &str) -> Option<&str> {
+        self.topics.colliding(name)
+    }
+
+    /// Returns the number of replicas that are assigned to a log directory.
+    pub fn replica_count(&self, directory: DirectoryId) -> usize {
+        self.topics.replica_counts.get(directory)
+    }
+
     /// Looks up a partition by topic id and index.
     pub fn partition(&self, tp: TopicPartition) -> Option<&PartitionImage> {
         self.topic(tp.topic_id)?.partition(tp.partition)

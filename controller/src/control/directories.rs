@@ -12,7 +12,6 @@
 
 use super::draft::MetadataDraft;
 use super::partitions;
-use collections::SortedMap;
 use metadata::config::cordon;
 use metadata::image::{BrokerImage, Image};
 use metadata::record::Record;
@@ -25,36 +24,21 @@ use protocol::messages::{
 use runtime::mutant;
 use uuid::Uuid;
 
-/// The number of replicas in each log directory.
-pub(super) struct DirectoryLoads(SortedMap<DirectoryId, usize>);
-
-impl DirectoryLoads {
-    /// Counts the replicas of each directory in an image.
-    pub fn from_image(image: &Image) -> Self {
-        let mut loads = SortedMap::new();
-        let each = image.partitions().flat_map(|(_, state)| &state.directories);
-        for directory in each.filter(|directory| directory.is_assigned()) {
-            *loads.entry(*directory).or_default() += 1;
-        }
-        Self(loads)
+/// Assigns each replica in a new partition's record to the least loaded uncordoned directory of its broker. `image`
+/// must have the partitions that were placed before.
+pub(super) fn place(image: &Image, mut record: Record) -> Record {
+    if let Record::Partition { replicas, directories, .. } = &mut record {
+        *directories = replicas.iter().map(|replica| choose(image, *replica)).collect();
     }
-
-    /// Assigns each replica in a new partition's record to the least loaded uncordoned directory of its broker.
-    pub fn place(&mut self, image: &Image, mut record: Record) -> Record {
-        if let Record::Partition { replicas, directories, .. } = &mut record {
-            *directories = replicas.iter().map(|replica| choose(&mut self.0, image, *replica)).collect();
-        }
-        record
-    }
+    record
 }
 
-fn choose(loads: &mut SortedMap<DirectoryId, usize>, image: &Image, broker_id: BrokerId) -> DirectoryId {
+fn choose(image: &Image, broker_id: BrokerId) -> DirectoryId {
     let Some(broker) = image.broker(broker_id) else { return DirectoryId::ZERO };
-    let usable = broker.directories.iter().filter(|directory| !broker.cordoned.contains(directory));
-    let load = |directory: &&DirectoryId| loads.get(*directory).copied().unwrap_or(0);
-    let Some(least_loaded) = usable.min_by_key(load).copied() else { return DirectoryId::ZERO };
+    let usable = broker.directories.iter().copied().filter(|directory| !broker.cordoned.contains(directory));
+    let least_loaded = usable.min_by_key(|directory| image.replica_count(*directory));
+    let Some(least_loaded) = least_loaded else { return DirectoryId::ZERO };
     runtime::mark!(!broker.cordoned.is_empty(), "controller: placement leaves out a cordoned log directory");
-    *loads.entry(least_loaded).or_default() += 1;
     least_loaded
 }
 

@@ -9,7 +9,7 @@ mod expansion;
 pub(super) use expansion::expand;
 
 use super::configs::{self, ApiError};
-use super::directories::DirectoryLoads;
+use super::directories;
 use super::draft::MetadataDraft;
 use super::placement;
 use collections::{SortedMap, SortedSet};
@@ -53,7 +53,6 @@ pub(super) fn create(
     let is_too_large = is_too_large(draft.properties(), request);
     let mut results = Vec::with_capacity(request.topics.len());
     let mut reported = SortedSet::new();
-    let mut index = TopicIndex { loads: DirectoryLoads::from_image(draft.image()), names: None };
     for (at, (topic, topic_id)) in request.topics.iter().zip(topic_ids).enumerate() {
         let name = topic.name.as_str();
         let created = if duplicates.contains(name) {
@@ -65,7 +64,7 @@ pub(super) fn create(
             let reason = "Excessively large number of partitions per request.";
             Err((ErrorCode::PolicyViolation, reason.to_owned()))
         } else {
-            create_one(draft, &mut index, topic, *topic_id, placement_seed.wrapping_add(at as u64))
+            create_one(draft, topic, *topic_id, placement_seed.wrapping_add(at as u64))
         };
         results.push(created.unwrap_or_else(|(code, message)| {
             CreatableTopicResult::default()
@@ -98,45 +97,14 @@ pub(super) fn requested_partitions(properties: &Properties, topic: &CreatableTop
     }
 }
 
-/// Lookup tables over the existing topics. Built once per request, because building them scans every topic.
-struct TopicIndex {
-    loads: DirectoryLoads,
-    /// Topic names, keyed by the name with dots replaced by underscores. Built when the first name with either
-    /// character is checked.
-    names: Option<SortedMap<String, String>>,
-}
-
-impl TopicIndex {
-    /// Returns the existing topic whose metric names would collide with those of `name` (`Topic.hasCollision`).
-    fn colliding(&mut self, image: &Image, name: &str) -> Option<&str> {
-        if !name.contains(['.', '_']) {
-            return None;
-        }
-        let all = || {
-            image.topics_by_name().map(|topic| (topic_name::unify_collision_chars(&topic.name), topic.name.to_string()))
-        };
-        self.names
-            .get_or_insert_with(|| all().collect())
-            .get(&topic_name::unify_collision_chars(name))
-            .map(String::as_str)
-    }
-
-    fn add(&mut self, name: &str) {
-        if let Some(names) = &mut self.names {
-            names.insert(topic_name::unify_collision_chars(name), name.to_owned());
-        }
-    }
-}
-
 fn create_one(
     draft: &mut MetadataDraft<'_>,
-    index: &mut TopicIndex,
     topic: &CreatableTopic,
     topic_id: TopicId,
     placement_seed: u64,
 ) -> Result<CreatableTopicResult, ApiError> {
     let name = topic.name.as_str();
-    check_name(draft.image(), index, name)?;
+    check_name(draft.image(), name)?;
     let topic_configs = configs::read(draft.properties(), &topic.configs)?;
     let tiering = TieringRules { image: draft.image(), properties: draft.properties(), topic: name };
     let leader_epoch =
@@ -153,9 +121,8 @@ fn create_one(
     let replication_factor = assignments.first().map_or(0, Vec::len);
     draft.push(Record::Topic { name: name.to_owned(), topic_id });
     configs::record(draft, name, topic_configs);
-    index.add(name);
     for (partition, (replicas, isr)) in (0..).map(PartitionIndex).zip(assignments.iter().zip(isrs)) {
-        let placed = index.loads.place(draft.image(), new_partition(topic_id, partition, replicas, isr, leader_epoch));
+        let placed = directories::place(draft.image(), new_partition(topic_id, partition, replicas, isr, leader_epoch));
         draft.push(placed);
     }
     Ok(CreatableTopicResult::default()
@@ -167,7 +134,7 @@ fn create_one(
         .with_configs(Some(configs::described(draft, name))))
 }
 
-fn check_name(image: &Image, index: &mut TopicIndex, name: &str) -> Result<(), ApiError> {
+fn check_name(image: &Image, name: &str) -> Result<(), ApiError> {
     if name == METADATA_TOPIC {
         let reason = format!("Creation of internal topic {METADATA_TOPIC} is prohibited.");
         return Err((ErrorCode::InvalidRequest, reason));
@@ -177,7 +144,7 @@ fn check_name(image: &Image, index: &mut TopicIndex, name: &str) -> Result<(), A
     }
     topic_name::validate(name)
         .map_err(|reason| (ErrorCode::InvalidTopicException, format!("Topic name is invalid: {reason}")))?;
-    if let Some(other) = index.colliding(image, name) {
+    if let Some(other) = image.colliding_topic(name) {
         let reason = format!("Topic '{name}' collides with existing topic: {other}");
         return Err((ErrorCode::InvalidTopicException, reason));
     }

@@ -175,3 +175,57 @@ fn valid_record(image: &Image, kind: u8, id: i32, fresh: u128) -> Record {
         _ => Record::NoOp,
     }
 }
+
+#[test]
+fn delta_reports_topic_as_expanded_only_when_it_gains_partitions() {
+    let base = Fixture::default().topic("orders", 7, 1).topic("audit", 9, 1).0;
+    let mut delta = Delta::new(&base);
+    delta.apply(&change(0, Some(Some(2)), Some(&[2])));
+    delta.apply(&partition_record(topic_id(9), 1, &[1]));
+    delta.apply(&Record::Topic { name: "new".into(), topic_id: topic_id(5) });
+    delta.apply(&partition_record(topic_id(5), 0, &[1]));
+    assert_eq!(delta.finish().1.topics_expanded, [topic_id(9)].into());
+}
+
+#[test]
+fn replica_counts_follow_records_and_survive_snapshot() {
+    let first = DirectoryId(Uuid::from_u128(1_001));
+    let second = DirectoryId(Uuid::from_u128(1_002));
+    let assign = |index, broker, directory| Record::ReplicaDirectory {
+        topic_id: topic_id(7),
+        partition: PartitionIndex(index),
+        broker_id: BrokerId(broker),
+        directory,
+    };
+    let mut placed = partition_record(topic_id(7), 1, &[1, 2]);
+    if let Record::Partition { directories, .. } = &mut placed {
+        *directories = vec![first, second];
+    }
+    let mut reassigned = change(1, None, Some(&[1]));
+    if let Record::PartitionChange { replicas, .. } = &mut reassigned {
+        *replicas = Some(vec![BrokerId(3), BrokerId(1)]);
+    }
+
+    let mut fixture = Fixture::default().topic("orders.eu", 7, 1);
+    for (record, counts) in [
+        (placed, [1, 1]),
+        (assign(0, 1, first), [2, 1]),
+        (assign(0, 1, second), [1, 2]),
+        (assign(0, 1, DirectoryId::LOST), [1, 1]),
+        (reassigned, [1, 0]),
+        (Record::RemoveTopic { topic_id: topic_id(7) }, [0, 0]),
+    ] {
+        fixture = fixture.record(record);
+        assert_eq!([first, second].map(|directory| fixture.0.replica_count(directory)), counts);
+        assert_eq!(Image::decode(&fixture.0.encode()).unwrap(), fixture.0);
+    }
+}
+
+#[test]
+fn name_collides_until_other_topic_is_deleted() {
+    let fixture = Fixture::default().topic("a.b_c", 7, 1).topic("a.b_d", 8, 1);
+    assert_eq!(fixture.0.colliding_topic("a_b.c"), Some("a.b_c"));
+    assert_eq!(fixture.0.colliding_topic("a_b"), None);
+    let fixture = fixture.record(Record::RemoveTopic { topic_id: topic_id(7) });
+    assert_eq!(fixture.0.colliding_topic("a_b.c"), None);
+}

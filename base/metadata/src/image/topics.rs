@@ -2,8 +2,9 @@
 
 use super::changed_keys;
 use crate::record::{LeaderRecoveryState, Record};
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use protocol::ids::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId};
+use protocol::topic_name::unify_collision_chars;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -116,11 +117,42 @@ impl TopicImage {
     }
 }
 
-/// All topics, indexed by id and by name.
+/// The number of replicas in each log directory that has any.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct ReplicaCounts(OrdMap<DirectoryId, usize>);
+
+impl ReplicaCounts {
+    pub(super) fn get(&self, directory: DirectoryId) -> usize {
+        self.0.get(&directory).copied().unwrap_or(0)
+    }
+
+    /// Counts one more replica in each of these directories.
+    pub(crate) fn add(&mut self, directories: &[DirectoryId]) {
+        for directory in directories.iter().filter(|directory| directory.is_assigned()) {
+            *self.0.entry(*directory).or_default() += 1;
+        }
+    }
+
+    /// Counts one replica less in each of these directories.
+    pub(crate) fn subtract(&mut self, directories: &[DirectoryId]) {
+        for directory in directories.iter().filter(|directory| directory.is_assigned()) {
+            let count = self.0.get_mut(directory).expect("the replica was counted");
+            *count -= 1;
+            if *count == 0 {
+                self.0.remove(directory);
+            }
+        }
+    }
+}
+
+/// All topics, indexed by id and by name. A snapshot has only the topics, and the rest is derived from them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicsImage {
     pub(super) by_id: OrdMap<TopicId, TopicImage>,
     pub(super) by_name: OrdMap<Arc<str>, TopicId>,
+    /// Each name with a dot or an underscore, after its form in metric names.
+    by_metric_name: OrdSet<(String, Arc<str>)>,
+    pub(crate) replica_counts: ReplicaCounts,
 }
 
 impl TopicsImage {
@@ -129,6 +161,12 @@ impl TopicsImage {
     }
 
     pub(crate) fn insert(&mut self, topic: TopicImage) {
+        for (_, state) in topic.partitions() {
+            self.replica_counts.add(&state.directories);
+        }
+        if topic.name.contains(['.', '_']) {
+            self.by_metric_name.insert((unify_collision_chars(&topic.name), topic.name.clone()));
+        }
         self.by_name.insert(topic.name.clone(), topic.id);
         self.by_id.insert(topic.id, topic);
     }
@@ -136,7 +174,18 @@ impl TopicsImage {
     pub(crate) fn remove(&mut self, id: TopicId) -> Option<TopicImage> {
         let topic = self.by_id.remove(&id)?;
         self.by_name.remove(&topic.name);
+        self.by_metric_name.remove(&(unify_collision_chars(&topic.name), topic.name.clone()));
+        for (_, state) in topic.partitions() {
+            self.replica_counts.subtract(&state.directories);
+        }
         Some(topic)
+    }
+
+    pub(super) fn colliding(&self, name: &str) -> Option<&str> {
+        let metric_name = unify_collision_chars(name);
+        let start = (metric_name.clone(), Arc::<str>::from(""));
+        let (found, other) = self.by_metric_name.get_next(&start)?;
+        (*found == metric_name).then_some(&**other)
     }
 
     /// Returns the topics that were added, removed or changed since `old`.

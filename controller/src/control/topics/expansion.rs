@@ -8,7 +8,7 @@ use super::{
     PARTITIONS_PER_REQUEST, active_replicas, check_replicas, duplicate_names, new_partition, no_active_replica_error,
 };
 use crate::control::configs::ApiError;
-use crate::control::directories::DirectoryLoads;
+use crate::control::directories;
 use crate::control::draft::MetadataDraft;
 use crate::control::placement;
 use collections::SortedSet;
@@ -38,7 +38,6 @@ pub(in crate::control) fn expand(
     let requested = request.topics.iter().map(|topic| additional(draft.image(), topic)).fold(0, usize::saturating_add);
     let mut results = Vec::with_capacity(request.topics.len());
     let mut reported = SortedSet::new();
-    let mut loads = DirectoryLoads::from_image(draft.image());
     for (at, topic) in request.topics.iter().enumerate() {
         let expanded = if duplicates.contains(topic.name.as_str()) {
             if !reported.insert(topic.name.as_str()) {
@@ -49,7 +48,7 @@ pub(in crate::control) fn expand(
             let reason = "Excessively large number of partitions per request.";
             Err((ErrorCode::PolicyViolation, reason.to_owned()))
         } else {
-            expand_one(draft, &mut loads, topic, placement_seed.wrapping_add(at as u64))
+            expand_one(draft, topic, placement_seed.wrapping_add(at as u64))
         };
         let result = CreatePartitionsTopicResult::default().with_name(topic.name.clone());
         results.push(match expanded {
@@ -76,7 +75,6 @@ fn additional(image: &Image, requested: &CreatePartitionsTopic) -> usize {
 )]
 fn expand_one(
     draft: &mut MetadataDraft<'_>,
-    loads: &mut DirectoryLoads,
     requested: &CreatePartitionsTopic,
     placement_seed: u64,
 ) -> Result<(), ApiError> {
@@ -104,7 +102,8 @@ fn expand_one(
     }
     let leader_epoch = first_leader_epoch(&image, topic);
     for (partition, (replicas, isr)) in (existing as i32..).map(PartitionIndex).zip(assignments.iter().zip(isrs)) {
-        draft.push(loads.place(&image, new_partition(topic.id, partition, replicas, isr, leader_epoch)));
+        let placed = directories::place(draft.image(), new_partition(topic.id, partition, replicas, isr, leader_epoch));
+        draft.push(placed);
     }
     Ok(())
 }
