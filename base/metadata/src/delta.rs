@@ -28,6 +28,8 @@ pub struct MetadataChanges {
     pub partitions: SortedSet<TopicPartition>,
     /// Resources whose dynamic configs changed.
     pub configs: SortedSet<ConfigResource>,
+    /// Whether an ACL was created or deleted.
+    pub acls: bool,
     /// Whether a finalized feature level changed.
     pub features: bool,
     /// Whether a block of producer ids was allocated.
@@ -40,6 +42,7 @@ impl MetadataChanges {
         let mut changes = Self {
             brokers: changed_keys(&old.brokers, &new.brokers).into_iter().collect(),
             configs: new.configs.changed_since(&old.configs).into_iter().collect(),
+            acls: !Arc::ptr_eq(&old.security, &new.security) && new.security.acls != old.security.acls,
             features: new.features != old.features,
             producer_ids: new.producer_ids != old.producer_ids,
             ..Self::default()

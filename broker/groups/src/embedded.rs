@@ -157,7 +157,7 @@ mod tests {
             MetadataOffset(1)
         }
 
-        fn last_created_at(&self) -> MetadataOffset {
+        fn matches_changed_at(&self) -> MetadataOffset {
             MetadataOffset(1)
         }
     }

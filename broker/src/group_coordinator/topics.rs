@@ -60,34 +60,62 @@ impl Topics for ClusterTopics<'_> {
         self.regexes.map_or_else(|| self.image(), |regexes| &regexes.image).offset()
     }
 
-    /// Topic creation is not tracked, so any metadata change counts as one.
-    fn last_created_at(&self) -> MetadataOffset {
-        self.image().offset()
+    fn matches_changed_at(&self) -> MetadataOffset {
+        self.current.visible_topics_changed_at()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use metadata::{delta, record::Record};
+    use metadata::{
+        delta::Delta,
+        record::{ConfigResource, Record},
+    };
+    use protocol::acl::AclBinding;
     use uuid::Uuid;
 
-    fn image(names: &[&str]) -> Arc<Image> {
-        let mut image = Image::default();
-        for (number, name) in names.iter().copied().enumerate() {
-            let topic_id = TopicId(Uuid::from_u128(number as u128 + 1));
-            delta::apply(&mut image, MetadataOffset(number as i64), &Record::Topic { name: name.into(), topic_id });
+    fn topic_id(number: u128) -> TopicId {
+        TopicId(Uuid::from_u128(number))
+    }
+
+    fn creation(name: &str, number: u128) -> Record {
+        Record::Topic { name: name.into(), topic_id: topic_id(number) }
+    }
+
+    fn publish(current: &CurrentImage, record: &Record) {
+        let mut delta = Delta::new(&current.get());
+        delta.apply(record);
+        let (image, changes) = delta.finish();
+        current.set(Arc::new(image), &changes);
+    }
+
+    #[test]
+    fn regexes_are_matched_again_only_when_topic_or_acl_is_created_or_deleted() {
+        let acl = AclBinding::from_wire([2, 3, 3, 3], ["orders", "User:a", "*"]).unwrap();
+        let resource = ConfigResource::Topic("orders".into());
+        let current = CurrentImage::default();
+        for (record, is_due) in [
+            (creation("orders", 1), true),
+            (Record::Config { resource, name: "retention.ms".into(), value: Some("1".into()) }, false),
+            (Record::AccessControlEntry { acl: acl.clone() }, true),
+            (Record::NoOp, false),
+            (Record::RemoveAccessControlEntry { acl }, true),
+            (Record::RemoveTopic { topic_id: topic_id(1) }, true),
+        ] {
+            let matched_at = ClusterTopics::new(&current).version();
+            publish(&current, &record);
+            assert_eq!(matched_at < ClusterTopics::new(&current).matches_changed_at(), is_due, "{record:?}");
         }
-        Arc::new(image)
     }
 
     #[test]
     fn operation_sees_topic_created_while_request_waits_for_shard_lock() {
         let current = CurrentImage::default();
         let topics = ClusterTopics::new(&current);
-        current.set(image(&["orders"]));
+        publish(&current, &creation("orders", 1));
         assert!(topics.topic(&"orders".into()).is_some());
-        current.set(image(&["orders", "bills"]));
+        publish(&current, &creation("bills", 2));
         assert!(topics.topic(&"bills".into()).is_none(), "one operation uses one image");
     }
 }

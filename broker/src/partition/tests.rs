@@ -99,7 +99,7 @@ struct Fixture {
 fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIsrProposal>) {
     let (proposals, receiver) = mpsc::unbounded_channel();
     let image = Arc::new(CurrentImage::default());
-    image.set(Arc::new(self::image()));
+    image.set(Arc::new(self::image()), &Default::default());
     let failures = mpsc::unbounded_channel().0;
     let assignments = mpsc::unbounded_channel().0;
     let local = BrokerId(local);

@@ -22,7 +22,7 @@ impl ReplicaManager {
     /// background tasks, and newer metadata may supersede them.
     pub fn apply(self: &Arc<Self>, image: &Image, changes: &MetadataChanges) {
         let _guard = self.apply_lock.lock();
-        self.context.image.set(Arc::new(image.clone()));
+        self.context.image.set(Arc::new(image.clone()), changes);
         let is_active = {
             let replicas = self.replicas.lock();
             if replicas.stopped {

@@ -16,8 +16,8 @@ const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// Resolves the expressions that are due and removes unused ones. Returns whether any resolved set of topics changed
 /// (`maybeUpdateRegularExpressions`, `handleRegularExpressionsResult`).
 ///
-/// A new expression is resolved immediately. All expressions are refreshed together after a topic is created, or when
-/// the refresh interval has elapsed.
+/// A new expression is resolved immediately. All expressions are refreshed together after a topic or an ACL is created
+/// or deleted, or when the refresh interval has elapsed.
 ///
 /// # Errors
 /// If a new expression is invalid, or the caller has yet to resolve those that are due.
@@ -57,6 +57,6 @@ fn is_refresh_due(draft: &GroupDraft<'_>, context: &HeartbeatContext<'_>) -> boo
     // Use the absolute difference: after the wall clock steps back, new topics must not wait until it has caught up.
     let elapsed = Duration::from_millis(context.wall.0.abs_diff(oldest.0));
     let version = resolved.map(|resolved| resolved.version).min().unwrap_or(0);
-    let topics_are_new = version < context.topics.last_created_at().0;
-    elapsed > REFRESH_INTERVAL_MIN && (topics_are_new || elapsed > context.config.regex_refresh_interval)
+    let may_be_outdated = version < context.topics.matches_changed_at().0;
+    elapsed > REFRESH_INTERVAL_MIN && (may_be_outdated || elapsed > context.config.regex_refresh_interval)
 }

@@ -42,8 +42,9 @@ pub trait Topics {
     /// Returns the metadata offset at which the answers of [`Self::matching`] hold.
     fn version(&self) -> MetadataOffset;
 
-    /// Returns the metadata offset at which a topic was last created (`lastMetadataImageWithNewTopics`).
-    fn last_created_at(&self) -> MetadataOffset;
+    /// Returns the metadata offset at which the answers of [`Self::matching`] may last have changed, or a later one
+    /// (`lastMetadataImageWithNewTopics`).
+    fn matches_changed_at(&self) -> MetadataOffset;
 }
 
 /// Returns the metadata of these topics, omitting those that do not exist.

@@ -199,7 +199,7 @@ impl Topics for Orders {
         MetadataOffset(1)
     }
 
-    fn last_created_at(&self) -> MetadataOffset {
+    fn matches_changed_at(&self) -> MetadataOffset {
         MetadataOffset(1)
     }
 }
@@ -469,7 +469,7 @@ impl Topics for Recreated {
         MetadataOffset(2)
     }
 
-    fn last_created_at(&self) -> MetadataOffset {
+    fn matches_changed_at(&self) -> MetadataOffset {
         MetadataOffset(2)
     }
 }

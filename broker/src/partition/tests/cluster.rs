@@ -156,7 +156,7 @@ impl TestCluster {
     fn publish(&mut self, id: BrokerId) {
         let state = self.state();
         let node = &self.nodes[&id];
-        node.context.image.set(Arc::new(self.image.clone()));
+        node.context.image.set(Arc::new(self.image.clone()), &Default::default());
         node.partition.locked().on_brokers_changed();
         let updated = node.partition.locked().update(
             &PartitionUpdate {

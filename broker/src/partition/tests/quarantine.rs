@@ -180,7 +180,7 @@ fn elect_uncleanly(fixture: &Fixture) {
         adding_replicas: None,
         removing_replicas: None,
     });
-    fixture.context.image.set(Arc::new(delta.finish().0));
+    fixture.context.image.set(Arc::new(delta.finish().0), &Default::default());
 }
 
 #[test]

@@ -19,7 +19,7 @@ use uuid::Uuid;
 pub(super) struct TestCluster {
     pub topics: SortedMap<TopicName, TopicSpec>,
     pub version: i64,
-    pub last_created_at: i64,
+    pub matches_changed_at: i64,
     next_id: u128,
 }
 
@@ -34,7 +34,7 @@ impl TestCluster {
             topic.partitions = partitions;
         } else {
             self.next_id += 1;
-            self.last_created_at = self.version;
+            self.matches_changed_at = self.version;
             self.topics.insert(name, TopicSpec { id: TopicId(Uuid::from_u128(self.next_id)), partitions });
         }
     }
@@ -66,8 +66,8 @@ impl Topics for TestCluster {
         MetadataOffset(self.version)
     }
 
-    fn last_created_at(&self) -> MetadataOffset {
-        MetadataOffset(self.last_created_at)
+    fn matches_changed_at(&self) -> MetadataOffset {
+        MetadataOffset(self.matches_changed_at)
     }
 }
 

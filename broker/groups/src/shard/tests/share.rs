@@ -34,8 +34,8 @@ impl Topics for Partitions {
     fn version(&self) -> MetadataOffset {
         Orders.version()
     }
-    fn last_created_at(&self) -> MetadataOffset {
-        Orders.last_created_at()
+    fn matches_changed_at(&self) -> MetadataOffset {
+        Orders.matches_changed_at()
     }
 }
 

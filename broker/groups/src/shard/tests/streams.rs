@@ -49,7 +49,7 @@ impl Topics for Catalog {
     fn version(&self) -> MetadataOffset {
         self.version
     }
-    fn last_created_at(&self) -> MetadataOffset {
+    fn matches_changed_at(&self) -> MetadataOffset {
         self.version
     }
 }
