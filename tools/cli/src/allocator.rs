@@ -5,7 +5,10 @@
 //! C library they have no effect.
 
 use runtime::{task, time};
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
 
 /// The interval at which a node checks whether its resident memory has grown.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -13,6 +16,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const GROWTH_DIVISOR: u64 = 32;
 /// Freeing memory does not change the resident size, so only a trim can tell that a long burst has ended.
 const CHECKS_PER_TRIM_MAX: u32 = 12;
+
+/// The result of [`measure_heap`], or 0.
+static LIVE_HEAP_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// Limits glibc to two arenas for each processor instead of eight, unless `MALLOC_ARENA_MAX` is set. Tasks move between
 /// threads, so in time every arena grows to the node's peak usage. Call it before threads start.
@@ -30,6 +36,7 @@ pub fn limit_arenas() {
 /// Returns free pages to the operating system, at the times that [`TrimSchedule`] chooses.
 pub async fn release_free_memory() {
     let mut schedule = TrimSchedule::default();
+    measure_heap();
     loop {
         time::sleep(CHECK_INTERVAL).await;
         // The read also fails while the process is out of file descriptors.
@@ -73,13 +80,23 @@ fn trim() {
     unsafe {
         libc::malloc_trim(0);
     }
+    measure_heap();
 }
 
-/// Returns the bytes that are allocated and not yet freed. Unlike resident memory, they fall with each `free`, and so
-/// show a leak. Returns `None` without glibc 2.33 or later.
+/// Returns the bytes that were allocated and not freed at the last trim, which is at most a minute ago. Unlike resident
+/// memory, they show a leak. Returns `None` without glibc 2.33 or later.
+pub fn live_heap_bytes() -> Option<usize> {
+    Some(LIVE_HEAP_BYTES.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
+}
+
+/// This locks each arena and visits its free blocks, as a trim does, so no request may cause it.
+fn measure_heap() {
+    LIVE_HEAP_BYTES.store(allocated_bytes().unwrap_or(0), Ordering::Relaxed);
+}
+
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[expect(unsafe_code, reason = "the function has this signature, and is looked up so that an older glibc still links")]
-pub fn live_heap_bytes() -> Option<usize> {
+fn allocated_bytes() -> Option<usize> {
     type Mallinfo = unsafe extern "C" fn() -> libc::mallinfo2;
     let statistics = unsafe {
         let address = libc::dlsym(libc::RTLD_DEFAULT, c"mallinfo2".as_ptr());
@@ -89,9 +106,8 @@ pub fn live_heap_bytes() -> Option<usize> {
     Some(statistics.uordblks + statistics.hblkhd)
 }
 
-/// Returns `None`, because only glibc's statistics are read.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub fn live_heap_bytes() -> Option<usize> {
+fn allocated_bytes() -> Option<usize> {
     None
 }
 
