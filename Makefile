@@ -40,7 +40,7 @@ IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 .PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
 	test-sim-clusters test-crates test-examples test-slow check check-format check-lints dist-image packages draft-release check-packages check-workflows \
 	check-production check-chart check-docs check-alerts deny scenarios sweep score mutants interop conformance calibrate upgrade-test deb \
-	interop-searches book testkit bench bench-partitions bench-cold-reads soak check-bench fmt fix bless verify clean
+	interop-searches book testkit bench bench-partitions bench-growth bench-cold-reads soak check-bench fmt fix bless verify clean
 
 # A line that starts with `##@` is a heading, and the text after `##` describes a target.
 help:
@@ -212,6 +212,9 @@ bench: release ## Compare gregor with a warm Apache Kafka, in target/bench/resul
 
 bench-partitions: release ## Measure idle CPU, memory, restart and failover by partitions; ARGS='--counts 100,1000'
 	$(BENCH) partitions $(ARGS)
+
+bench-growth: release ## Measure large groups, transactions and compaction at several sizes; ARGS='--cases compaction'
+	$(BENCH) growth $(ARGS)
 
 bench-cold-reads: release ## Compare reads from tiered storage with local ones; needs minio; ARGS='--partitions 100'
 	tests/bench/cold-reads $(ARGS)

@@ -14,6 +14,13 @@ const TOPIC_ALREADY_EXISTS: i16 = 36;
 /// The timestamp with which ListOffsets returns the high watermark.
 const LATEST_TIMESTAMP: i64 = -1;
 
+/// The `key_type` of FindCoordinator.
+#[derive(Clone, Copy)]
+pub enum CoordinatorType {
+    Group = 0,
+    Transaction = 1,
+}
+
 /// An admin client that takes its metadata from one node. A method that can wait keeps trying as
 /// [`Cluster::wait_for`] does.
 #[derive(Clone, Copy)]
@@ -70,6 +77,38 @@ impl Admin<'_> {
             let code = response.try_get_i16()?;
             ensure!(code == 0 || code == already_done, "the broker returned error code {code}");
             Ok(())
+        })
+    }
+
+    /// Sets a configuration key of a topic. The nodes apply it later.
+    pub fn set_topic_config(self, topic: &str, key: &str, value: &str) -> Result<()> {
+        let request = wire::request(wire::INCREMENTAL_ALTER_CONFIGS, |body| {
+            body.put_length(1); // resources
+            body.put_i8(2); // resource_type: a topic
+            body.put_string(topic);
+            body.put_length(1); // configs
+            body.put_string(key);
+            body.put_i8(0); // config_operation: set
+            body.put_string(value);
+            body.put_u8(0); // validate_only
+        });
+        let mut response = &self.call(&request)?[..];
+        response.get_slice(8)?; // throttle_time_ms, number of resources
+        wire::check_error_code(&mut response)
+    }
+
+    /// Waits for the coordinator of a group or a transactional id, and returns it. The first request creates its topic.
+    pub fn coordinator(self, key_type: CoordinatorType, key: &str) -> Result<NodeId> {
+        let request = wire::request(wire::FIND_COORDINATOR, |body| {
+            body.put_string(key);
+            body.put_i8(key_type as i8);
+        });
+        self.cluster.wait_for(&format!("the coordinator of {key}"), || {
+            let mut response = &self.call(&request)?[..];
+            response.get_slice(4)?; // throttle_time_ms
+            wire::check_error_code(&mut response)?;
+            response.get_string()?; // error_message
+            Ok(response.try_get_i32()?)
         })
     }
 

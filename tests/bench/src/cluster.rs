@@ -276,6 +276,12 @@ impl Cluster {
         Ok(self.pids().map(usage::cpu_time).sum::<Result<Duration>>()?.as_secs_f64())
     }
 
+    /// Like [`Self::cpu_seconds`], without the time of the JVM's compilers.
+    pub fn cpu_seconds_without_compilers(&self) -> Result<f64> {
+        let compilers = usage::thread_cpu_seconds(&self.compiler_threads()?)?;
+        Ok(self.cpu_seconds()? - compilers)
+    }
+
     /// Returns the ids of the compiler threads of all JVMs. Only Kafka has any.
     pub fn compiler_threads(&self) -> Result<Vec<u32>> {
         Ok(self.pids().map(usage::compiler_threads).collect::<Result<Vec<_>>>()?.concat())

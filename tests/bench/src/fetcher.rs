@@ -24,6 +24,8 @@ pub struct Fetcher<'a> {
     changed: BTreeSet<i32>,
     session_id: i32,
     session_epoch: i32,
+    is_read_committed: bool,
+    allows_gaps: bool,
 }
 
 impl<'a> Fetcher<'a> {
@@ -31,7 +33,32 @@ impl<'a> Fetcher<'a> {
     pub fn new(connection: Connection, topic: &'a str, partitions: &[i32]) -> Self {
         let positions = partitions.iter().map(|partition| (*partition, 0)).collect();
         let changed = partitions.iter().copied().collect();
-        Self { connection, topic, positions, changed, session_id: NO_SESSION, session_epoch: 0 }
+        Self {
+            connection,
+            topic,
+            positions,
+            changed,
+            session_id: NO_SESSION,
+            session_epoch: 0,
+            is_read_committed: false,
+            allows_gaps: false,
+        }
+    }
+
+    /// Sets `isolation.level=read_committed`.
+    pub fn read_committed(self) -> Self {
+        Self { is_read_committed: true, ..self }
+    }
+
+    /// Accepts that offsets are skipped, as in a compacted topic.
+    pub fn allow_gaps(self) -> Self {
+        Self { allows_gaps: true, ..self }
+    }
+
+    /// Moves to the start of a batch.
+    pub fn seek(&mut self, partition: i32, offset: i64) {
+        self.positions.insert(partition, offset);
+        self.changed.insert(partition);
     }
 
     /// Returns the number of records so far.
@@ -39,7 +66,8 @@ impl<'a> Fetcher<'a> {
         self.positions.values().sum::<i64>() as u64
     }
 
-    /// Fetches once, and returns each whole batch with its partition. Fails if an offset is skipped or repeated.
+    /// Fetches once, and returns each whole batch of records with its partition. Fails if an offset is skipped or
+    /// repeated.
     pub fn fetch(&mut self) -> Result<Vec<(i32, &[u8])>> {
         let request = self.request();
         let mut response = self.connection.call(&request)?;
@@ -51,13 +79,17 @@ impl<'a> Fetcher<'a> {
             self.changed.clear();
         }
 
-        let batches = read_batches(response)?;
-        for (partition, batch) in &batches {
-            let position = self.positions.get_mut(partition).context("Fetch returned an unknown partition")?;
-            let offset = batch::base_offset(batch);
-            ensure!(offset == *position, "Fetch returned offset {offset} instead of {position}");
-            *position += batch::offset_count(batch);
-            self.changed.insert(*partition);
+        let mut batches = Vec::new();
+        for partition in read_partitions(response)? {
+            let position = self.positions.get_mut(&partition.index).context("Fetch returned an unknown partition")?;
+            for batch in batch::split(partition.batches) {
+                let offset = batch::base_offset(batch);
+                let is_next = offset == *position || (self.allows_gaps && offset > *position);
+                ensure!(is_next, "Fetch returned offset {offset} instead of {position}");
+                *position = offset + batch::offset_count(batch);
+                self.changed.insert(partition.index);
+            }
+            batches.extend(partition.visible_batches().into_iter().map(|batch| (partition.index, batch)));
         }
         Ok(batches)
     }
@@ -68,7 +100,7 @@ impl<'a> Fetcher<'a> {
             body.put_i32(FETCH_WAIT_MS);
             body.put_i32(1); // min_bytes
             body.put_i32(FETCH_BYTES_MAX);
-            body.put_i8(0); // isolation_level
+            body.put_i8(self.is_read_committed.into()); // isolation_level
             body.put_i32(self.session_id);
             body.put_i32(self.session_epoch);
             wire::put_only_topic(body, self.topic, self.changed.len());
@@ -85,19 +117,53 @@ impl<'a> Fetcher<'a> {
     }
 }
 
-fn read_batches(mut topics: &[u8]) -> Result<Vec<(i32, &[u8])>> {
-    let mut batches = Vec::new();
+/// A partition in a Fetch response.
+struct FetchedPartition<'a> {
+    index: i32,
+    /// The producer id of each aborted transaction, by its first offset. Only `read_committed` gets any.
+    aborted: BTreeMap<i64, i64>,
+    batches: &'a [u8],
+}
+
+impl<'a> FetchedPartition<'a> {
+    /// Returns the whole batches that are neither markers nor part of an aborted transaction.
+    fn visible_batches(&self) -> Vec<&'a [u8]> {
+        let mut aborted = self.aborted.iter().peekable();
+        let mut aborting_producers = BTreeSet::new();
+        let mut visible = Vec::new();
+        for batch in batch::split(self.batches) {
+            while let Some((_, producer)) = aborted.next_if(|(first, _)| **first <= batch::base_offset(batch)) {
+                aborting_producers.insert(*producer);
+            }
+
+            let producer = batch::producer_id(batch);
+            if batch::is_marker(batch) {
+                aborting_producers.remove(&producer);
+            } else if !aborting_producers.contains(&producer) {
+                visible.push(batch);
+            }
+        }
+        visible
+    }
+}
+
+fn read_partitions(mut topics: &[u8]) -> Result<Vec<FetchedPartition<'_>>> {
+    let mut partitions = Vec::new();
     for _ in 0..topics.get_length()? {
         topics.get_string()?; // topic
         for _ in 0..topics.get_length()? {
-            let partition = topics.try_get_i32()?;
+            let index = topics.try_get_i32()?;
             wire::check_error_code(&mut topics)?;
             topics.get_slice(24)?; // high_watermark, last_stable_offset, log_start_offset
-            topics.skip_array(16)?; // aborted_transactions
+            let mut aborted = BTreeMap::new();
+            for _ in 0..topics.get_length()? {
+                let producer = topics.try_get_i64()?;
+                aborted.insert(topics.try_get_i64()?, producer);
+            }
             topics.get_slice(4)?; // preferred_read_replica
             let size = topics.get_length()?;
-            batches.extend(batch::split(topics.get_slice(size)?).map(|batch| (partition, batch)));
+            partitions.push(FetchedPartition { index, aborted, batches: topics.get_slice(size)? });
         }
     }
-    Ok(batches)
+    Ok(partitions)
 }

@@ -7,6 +7,9 @@ mod cluster;
 mod compare;
 mod counters;
 mod fetcher;
+mod flexible;
+mod group;
+mod growth;
 mod ideal;
 mod load;
 mod partitions;
@@ -34,6 +37,8 @@ enum Command {
     Compare(compare::CompareArgs),
     /// Measure idle CPU, memory, creation, restart and failover as the number of partitions grows
     Partitions(partitions::PartitionsArgs),
+    /// Measure a rolling deployment of a group, small transactions and compaction, each at several sizes
+    Growth(growth::GrowthArgs),
     /// Check that three nodes lose and leak nothing under transactions, groups, compaction, topic churn and kills
     Soak(soak::SoakArgs),
     /// Copy the tables and charts of finished runs into the documentation
@@ -47,6 +52,7 @@ fn main() -> ExitCode {
     let result = match Command::parse() {
         Command::Compare(args) => prepare().and_then(|()| args.run()),
         Command::Partitions(args) => prepare().and_then(|()| args.run()),
+        Command::Growth(args) => prepare().and_then(|()| args.run()),
         Command::Soak(args) => prepare().and_then(|()| args.run()),
         Command::Publish(args) => args.run(),
         Command::Ideal { id, directory, addresses } => ideal::serve(id, &addresses, &directory),

@@ -96,18 +96,13 @@ pub fn idle_cpu(clusters: &[Cluster], time: Duration) -> Result<Vec<f64>> {
     progress(format!("leaving the nodes idle for {} s", (settling_time + time).as_secs()));
     waiting::sleep(settling_time)?;
 
-    let before = clusters.iter().map(cpu_seconds_without_compilers).collect::<Result<Vec<_>>>()?;
+    let before = clusters.iter().map(Cluster::cpu_seconds_without_compilers).collect::<Result<Vec<_>>>()?;
     let seconds = timed(|| waiting::sleep(time))?;
     let percent = |(cluster, before): (&Cluster, f64)| {
         cluster.check_running()?;
-        Ok(100.0 * (cpu_seconds_without_compilers(cluster)? - before) / seconds / cluster.size() as f64)
+        Ok(100.0 * (cluster.cpu_seconds_without_compilers()? - before) / seconds / cluster.size() as f64)
     };
     clusters.iter().zip(before).map(percent).collect()
-}
-
-fn cpu_seconds_without_compilers(cluster: &Cluster) -> Result<f64> {
-    let compilers = usage::thread_cpu_seconds(&cluster.compiler_threads()?)?;
-    Ok(cluster.cpu_seconds()? - compilers)
 }
 
 fn timed(action: impl FnOnce() -> Result<()>) -> Result<f64> {

@@ -4,19 +4,17 @@
 //! when it was due. Latency counts from that time, not from when the record was sent: a broker that stalls its
 //! producers does not hide the records that wait for it (coordinated omission).
 
-mod group;
-
 use crate::{
+    admin::CoordinatorType,
     batch::{self, ProducerIdentity},
     cluster::Cluster,
     fetcher::Fetcher,
+    group::GroupMember,
     load::{Client, Completed},
     waiting,
-    wire::{self, Connection, Decode},
+    wire::Connection,
 };
 use anyhow::{Result, ensure};
-use bytes::{Buf, BufMut};
-use group::GroupMember;
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     sync::{
@@ -74,18 +72,6 @@ fn value(record: usize) -> Vec<u8> {
     text.into_bytes()
 }
 
-fn init_producer_id(cluster: &Cluster) -> Result<ProducerIdentity> {
-    let request = wire::request(wire::INIT_PRODUCER_ID, |body| {
-        body.put_i16(wire::NULL_STRING); // transactional_id
-        body.put_i32(i32::MAX); // transaction_timeout_ms
-    });
-    let mut connection = cluster.connect(1)?;
-    let mut response = connection.call(&request)?;
-    response.get_slice(4)?; // throttle_time_ms
-    wire::check_error_code(&mut response)?;
-    Ok(ProducerIdentity { id: response.try_get_i64()?, epoch: response.try_get_i16()? })
-}
-
 impl<'a> ProductionLoad<'a> {
     /// Prepares a run of about this length.
     pub fn new(cluster: &Cluster, topic: &'a str, length: Duration) -> Result<Self> {
@@ -108,7 +94,10 @@ impl<'a> ProductionLoad<'a> {
         let mut clients: Vec<Client<'_>> = Vec::new();
         for (number, positions) in self.positions.iter().enumerate() {
             let group = format!("{}-{number}", self.topic);
-            let member = cluster.wait_for("a group", || GroupMember::join(cluster, &group, self.topic, PARTITIONS))?;
+            let member = cluster.wait_for("a group", || {
+                let coordinator = cluster.admin().coordinator(CoordinatorType::Group, &group)?;
+                GroupMember::join_alone(cluster.connect_with_tls(coordinator)?, &group, self.topic, PARTITIONS)
+            })?;
             clients.push(Box::new(move || self.commit(member, positions)));
 
             for (leader, partitions) in &leaders {
@@ -121,7 +110,8 @@ impl<'a> ProductionLoad<'a> {
         }
 
         for number in 0..PRODUCERS {
-            let producer = cluster.wait_for("a producer id", || init_producer_id(cluster))?;
+            let producer =
+                cluster.wait_for("a producer id", || ProducerIdentity::request(&mut cluster.connect(1)?, None))?;
             for (leader, mut partitions) in leaders.clone() {
                 partitions.retain(|partition| *partition as usize % PRODUCERS == number);
                 partitions.sort_unstable();
@@ -200,13 +190,13 @@ impl<'a> ProductionLoad<'a> {
         Ok(Completed { records: 0, latencies })
     }
 
-    fn commit(&self, mut member: GroupMember<'_>, positions: &[AtomicI64]) -> Result<Completed> {
+    fn commit(&self, mut member: GroupMember, positions: &[AtomicI64]) -> Result<Completed> {
         let end = due(0, self.batches_per_partition * BATCH_RECORDS);
         while self.elapsed() < end {
             self.sleep_until(end.min(self.elapsed() + COMMIT_INTERVAL))?;
             let offsets: Vec<i64> = positions.iter().map(|position| position.load(Ordering::Relaxed)).collect();
             member.heartbeat()?;
-            member.commit(&offsets)?;
+            member.commit(self.topic, &offsets)?;
         }
         member.leave()?;
         Ok(Completed::default())

@@ -4,6 +4,7 @@
 mod messages;
 
 use crate::{
+    admin::CoordinatorType,
     cluster::Cluster,
     load::{Client, Completed},
     wire::Connection,
@@ -50,7 +51,7 @@ impl<'a> ShareGroup<'a> {
     pub fn join(cluster: &'a Cluster, topic: &'a str) -> Result<Self> {
         let ends = cluster.admin().wait_for_leaders(topic)?;
         let mut connection = cluster.connect(1)?;
-        cluster.wait_for("the group coordinator", || messages::find_coordinator(&mut connection, topic))?;
+        cluster.admin().coordinator(CoordinatorType::Group, topic)?;
         cluster.wait_for("the start offsets", || messages::start_at_zero(&mut connection, topic, ends.len()))?;
         let mut members: Vec<Member<'_>> = (0..MEMBERS).map(|number| Member::new(topic, number)).collect();
         cluster.wait_for("the assignment", || {

@@ -1,4 +1,4 @@
-//! Kafka's framing and primitive types. Each API has one fixed version, and `ideal` speaks no other.
+//! Kafka's framing and primitive types. Each request has one fixed version, and `ideal` speaks no other.
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut};
@@ -14,12 +14,15 @@ use std::{
 pub type Api = (i16, i16);
 
 pub const PRODUCE: Api = (0, 7);
+/// From this version on, Produce adds its partition to the transaction (KIP-890).
+pub const TRANSACTIONAL_PRODUCE: Api = (0, 12);
 pub const FETCH: Api = (1, 11);
 pub const LIST_OFFSETS: Api = (2, 1);
 pub const METADATA: Api = (3, 4);
 pub const OFFSET_COMMIT: Api = (8, 5);
-pub const FIND_COORDINATOR: Api = (10, 0);
-pub const JOIN_GROUP: Api = (11, 3);
+pub const OFFSET_FETCH: Api = (9, 2);
+pub const FIND_COORDINATOR: Api = (10, 1);
+pub const JOIN_GROUP: Api = (11, 4);
 pub const HEARTBEAT: Api = (12, 0);
 pub const LEAVE_GROUP: Api = (13, 0);
 pub const SYNC_GROUP: Api = (14, 0);
@@ -27,7 +30,11 @@ pub const API_VERSIONS: Api = (18, 0);
 pub const CREATE_TOPICS: Api = (19, 4);
 pub const DELETE_TOPICS: Api = (20, 3);
 pub const INIT_PRODUCER_ID: Api = (22, 1);
+pub const END_TXN: Api = (26, 5);
+pub const TXN_OFFSET_COMMIT: Api = (28, 5);
+pub const INCREMENTAL_ALTER_CONFIGS: Api = (44, 0);
 pub const DESCRIBE_QUORUM: Api = (55, 0);
+pub const CONSUMER_GROUP_HEARTBEAT: Api = (68, 1);
 pub const SHARE_GROUP_HEARTBEAT: Api = (76, 1);
 pub const SHARE_FETCH: Api = (78, 1);
 pub const DESCRIBE_SHARE_GROUP_OFFSETS: Api = (90, 1);

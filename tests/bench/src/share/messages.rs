@@ -1,14 +1,15 @@
 //! The messages of a share group that has the name of its one topic.
-//!
-//! The share APIs have only flexible versions: a length is a varint that is one more than the count, and the header and
-//! each structure end with their tagged fields, of which these versions have none.
 
 use crate::{
     batch,
     fetcher::FETCH_BYTES_MAX,
-    wire::{self, Connection, Decode, Encode},
+    flexible::{
+        NO_TAGS, NULL, UUID_BYTES, check_error, fields, get_bytes, get_count, get_each, member_id, put_count, put_text,
+        request,
+    },
+    wire::{self, Connection, Decode},
 };
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use bytes::{Buf, BufMut};
 use std::{collections::BTreeMap, ops::Range};
 
@@ -17,9 +18,6 @@ const RECORDS_MAX: i32 = 500;
 /// Shorter than the default, because a member's last fetch may find that another has taken the last records.
 const FETCH_WAIT_MS: i32 = 20;
 const ACCEPT: i8 = 1;
-const NULL: u8 = 0;
-const NO_TAGS: u8 = 0;
-const UUID_BYTES: usize = 16;
 
 /// Offsets, by partition.
 pub type Ranges = BTreeMap<i32, Vec<Range<i64>>>;
@@ -32,69 +30,6 @@ pub struct Member<'a> {
     topic_id: Vec<u8>,
     pub epoch: i32,
     pub partitions: Vec<i32>,
-}
-
-fn put_count(body: &mut Vec<u8>, count: usize) {
-    batch::put_unsigned_varint(body, count as u64 + 1);
-}
-
-fn put_text(body: &mut Vec<u8>, text: &str) {
-    put_count(body, text.len());
-    body.put_slice(text.as_bytes());
-}
-
-/// Null counts as empty.
-fn get_count(response: &mut &[u8]) -> Result<usize> {
-    let mut value = 0;
-    for shift in (0..32).step_by(7) {
-        let byte = response.try_get_u8()?;
-        value |= usize::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok(value.saturating_sub(1));
-        }
-    }
-    bail!("a length has too many bytes")
-}
-
-fn get_bytes<'a>(response: &mut &'a [u8]) -> Result<&'a [u8]> {
-    let length = get_count(response)?;
-    response.get_slice(length)
-}
-
-/// Calls `read` for the fields of each structure in an array.
-fn get_each(response: &mut &[u8], mut read: impl FnMut(&mut &[u8]) -> Result<()>) -> Result<()> {
-    for _ in 0..get_count(response)? {
-        read(response)?;
-        ensure!(response.try_get_u8()? == NO_TAGS, "the response has a tagged field");
-    }
-    Ok(())
-}
-
-/// Reads an error code and its message, and fails unless the code is zero.
-fn check_error(response: &mut &[u8]) -> Result<()> {
-    let code = response.try_get_i16()?;
-    let message = get_bytes(response)?;
-    ensure!(code == 0, "the broker returned error code {code}: {}", String::from_utf8_lossy(message));
-    Ok(())
-}
-
-fn request(api: wire::Api, put_fields: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
-    wire::request(api, |body| {
-        body.put_u8(NO_TAGS);
-        put_fields(body);
-        body.put_u8(NO_TAGS);
-    })
-}
-
-/// Skips the tags of the header, and `throttle_time_ms`.
-fn fields(mut response: &[u8]) -> Result<&[u8]> {
-    response.get_slice(5)?;
-    Ok(response)
-}
-
-/// Succeeds once the group has a coordinator. The first request creates its topic.
-pub fn find_coordinator(connection: &mut Connection, group: &str) -> Result<()> {
-    wire::check_error_code(&mut connection.call(&wire::request(wire::FIND_COORDINATOR, |body| body.put_string(group)))?)
 }
 
 /// Creates the group at the start of its topic.
@@ -152,8 +87,7 @@ pub fn lags(connection: &mut Connection, group: &str) -> Result<BTreeMap<i32, i6
 impl<'a> Member<'a> {
     /// Returns a member that joins with its first heartbeat.
     pub fn new(topic: &'a str, number: usize) -> Self {
-        // A UUID in base64, as Kafka's clients send.
-        Self { topic, id: format!("{number:021}A"), topic_id: Vec::new(), epoch: 0, partitions: Vec::new() }
+        Self { topic, id: member_id(number), topic_id: Vec::new(), epoch: 0, partitions: Vec::new() }
     }
 
     /// Sends a heartbeat, and takes the member epoch and the assignment from its response.
