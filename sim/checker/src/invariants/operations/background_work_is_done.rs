@@ -154,7 +154,10 @@ mod tests {
 
     /// Broker 1 has committed two batches of a compacted topic, and keeps these segments for ten minutes.
     fn keep_segments(segment_sizes: Vec<(Offset, usize)>) -> Result<(), String> {
-        let mut fixture = Fixture::new(INVARIANT).cluster();
+        keep_segments_after(Fixture::new(INVARIANT).cluster(), segment_sizes)
+    }
+
+    fn keep_segments_after(mut fixture: Fixture, segment_sizes: Vec<(Offset, usize)>) -> Result<(), String> {
         let properties = Properties::new().with("log.cleanup.policy", "compact").unwrap();
         fixture.ledger.setup.node_properties.insert(BrokerId(1), properties);
         fixture.ledger.setup.untagged_topics = Some(Default::default());
@@ -174,6 +177,13 @@ mod tests {
         assert_eq!(keep_segments(vec![(Offset(0), 200)]), Ok(()));
         assert_violation(keep_segments(vec![(Offset(0), 100), (Offset(1), 100)]), "has not compacted its dirty log");
         assert_violation(keep_segments(vec![(Offset(0), 2 << 30)]), "has not rolled a segment by segment.bytes");
+    }
+
+    #[test]
+    fn truncated_log_need_not_roll_without_an_append_after_its_sync() {
+        let truncation = LogEvent::Truncated { partition: orders(), to: Offset(0), from: Offset(1) };
+        let truncated = Fixture::new(INVARIANT).cluster().append(1, 0, 0, 9, AppendOrigin::Leader).log(1, truncation);
+        assert_eq!(keep_segments_after(truncated, vec![(Offset(0), 2 << 30)]), Ok(()));
     }
 
     #[test]

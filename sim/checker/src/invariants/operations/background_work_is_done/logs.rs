@@ -31,6 +31,10 @@ pub(super) struct OpenLogs {
     timestamp_leads: SortedMap<TopicPartition, Duration>,
     /// The highest end of any compaction of each log. After a restart or a truncation, more of it may be dirty.
     first_dirty: SortedMap<(BrokerId, TopicPartition), Offset>,
+    /// The logs that cannot roll, because they have not synced what replaces a truncated end, each with that end.
+    truncated_from: SortedMap<(BrokerId, TopicPartition), Offset>,
+    /// Where each log ended when it could roll again. Only an append after that rolls its segment.
+    may_roll_from: SortedMap<(BrokerId, TopicPartition), Offset>,
 }
 
 #[derive(Default)]
@@ -77,11 +81,23 @@ impl OpenLogs {
                     }
                 }
             }
-            AnyEvent::Log(
-                LogEvent::Deleted { partition }
-                | LogEvent::Failed { partition, .. }
-                | LogEvent::Truncated { partition, .. },
-            )
+            AnyEvent::Log(LogEvent::Truncated { partition, from, .. }) => {
+                self.logs.remove(&(broker, *partition));
+                self.truncated_from.insert((broker, *partition), *from);
+            }
+            AnyEvent::Log(LogEvent::Synced { partition, up_to }) => {
+                let log = (broker, *partition);
+                if let Some(&from) = self.truncated_from.get(&log)
+                    && let Some(replica) = ledger.nodes.replica(broker, *partition)
+                    && *up_to >= from.min(replica.log_end_offset)
+                {
+                    self.may_roll_from.insert(log, replica.log_end_offset);
+                    if *up_to >= from {
+                        self.truncated_from.remove(&log);
+                    }
+                }
+            }
+            AnyEvent::Log(LogEvent::Deleted { partition } | LogEvent::Failed { partition, .. })
             | AnyEvent::Replica(ReplicaEvent::Stopped { partition }) => {
                 self.logs.remove(&(broker, *partition));
             }
@@ -181,7 +197,9 @@ impl OpenLogs {
                     add("applied retention.bytes", start, SimTime::START, interval);
                 }
             }
-            if let Some(base) = log.oversized_segment(replica, &config) {
+            if let Some(base) = log.oversized_segment(replica, &config)
+                && self.may_roll_from.get(&(broker, tp)) != Some(&replica.log_end_offset)
+            {
                 add("rolled a segment by segment.bytes", base, SimTime::START, Duration::ZERO);
             }
             let first_dirty = self.first_dirty.get(&(broker, tp)).copied().unwrap_or_default();
