@@ -154,6 +154,8 @@ impl Cluster {
                 // Kafka has no default for the controller listener once another one has TLS.
                 "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT".to_owned(),
                 tls.as_ref().map(|tls| tls.properties.clone()).unwrap_or_default(),
+                // gregor's default port can serve only one node. Kafka ignores the key.
+                "gregor.http.listener=".to_owned(),
                 settings.replace(HTTP_ADDRESS, &node.http_address.to_string()),
                 setup.overrides.join("\n"),
             ];

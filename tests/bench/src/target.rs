@@ -146,7 +146,7 @@ impl Program {
             }
             Self::Gregor(file) => {
                 command = Command::new(file);
-                command.args(["server", "--override", "gregor.http.listener=", "--config"]).arg(properties);
+                command.args(["server", "--config"]).arg(properties);
             }
         }
         Ok(command)
