@@ -85,7 +85,7 @@ impl SoakArgs {
         // Without it, there would be no samples, and so no curve that could fail.
         cluster
             .metric(1, curves::HEAP_METRIC)
-            .context("the soak needs gregor 0.2.0 or later, with glibc 2.33 or later")?;
+            .context("cannot read the size of the heap, which needs a gregor after 0.1.0 and glibc 2.33 or later")?;
         let clients = Clients::new(&cluster, self.rate)?;
         let mut results = SoakResults::default();
         let is_done = AtomicBool::new(false);
