@@ -44,7 +44,7 @@ mod end_txn;
 mod fetch;
 mod find_coordinator;
 #[cfg(test)]
-mod fixture;
+pub(crate) mod fixture;
 mod forward;
 mod heartbeat;
 mod incremental_alter_configs;

@@ -74,7 +74,9 @@ impl ResolvedRegexes {
     /// member whose request resolves an expression decides that for the whole group.
     pub(crate) async fn resolve(&mut self, matcher: &RegexMatcher, request: &RequestContext, regex: String) {
         let image = self.image.clone();
-        let request = request.clone();
+        // The result is stored with the offset of this image, so it must reflect the ACLs up to that offset. Those of the
+        // request can be older.
+        let request = RequestContext { security: image.security.clone(), ..request.clone() };
         let matching = move |mut compiled: TopicRegex| {
             let mut matching = SortedSet::new();
             for name in image.topics().map(|topic| &*topic.name) {
@@ -92,9 +94,13 @@ impl ResolvedRegexes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::partition::tests::run;
+    use crate::{handlers::fixture::authorized_context, partition::tests::run};
+    use metadata::{config::Properties, delta::Delta, record::Record};
+    use protocol::{acl::AclBinding, api::CONSUMER_GROUP_HEARTBEAT, ids::TopicId};
     use runtime::time;
+    use socket_server::authorizer::Authorizer;
     use std::time::Duration;
+    use uuid::Uuid;
 
     async fn count(matcher: &RegexMatcher, regex: &str) -> Option<usize> {
         let count = |mut compiled: TopicRegex| {
@@ -109,6 +115,27 @@ mod tests {
             for (regex, matches) in [("orders", 1), ("orders.*", 2), ("o|bills", 1), ("", 0)] {
                 assert_eq!(count(&RegexMatcher::default(), regex).await, Some(matches), "{regex}");
             }
+        });
+    }
+
+    #[test]
+    fn regex_matches_topic_when_its_acl_is_newer_than_request() {
+        run(|| async {
+            let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+            let authorizer = Authorizer::new(&Properties::new().with("authorizer.class.name", class).unwrap());
+            let request = authorized_context(CONSUMER_GROUP_HEARTBEAT, 1, authorizer);
+
+            let mut delta = Delta::new(&Image::default());
+            for (number, name) in [(1, "orders"), (2, "orders-secret")] {
+                delta.apply(&Record::Topic { name: name.into(), topic_id: TopicId(Uuid::from_u128(number)) });
+            }
+            let acl = AclBinding::from_wire([2, 3, 3, 3], ["orders", "User:ANONYMOUS", "*"]).unwrap();
+            delta.apply(&Record::AccessControlEntry { acl });
+            let (image, _) = delta.finish();
+
+            let mut resolved = ResolvedRegexes::new(Arc::new(image));
+            resolved.resolve(&RegexMatcher::default(), &request, "orders.*".to_owned()).await;
+            assert_eq!(resolved.topics["orders.*"].as_ref().ok(), Some(&SortedSet::from([TopicName::from("orders")])));
         });
     }
 

@@ -34,15 +34,19 @@ pub(super) fn topic_id(number: u128) -> TopicId {
 
 /// Returns the context of a client's request to a broker without an authorizer.
 pub(super) fn context(key: ApiKey, api_version: i16) -> RequestContext {
+    authorized_context(key, api_version, Authorizer::new(&Properties::new()))
+}
+
+/// Returns the context of an anonymous client's request that has arrived before any ACL existed.
+pub(crate) fn authorized_context(key: ApiKey, api_version: i16, authorizer: Authorizer) -> RequestContext {
     let peer = ([10, 0, 0, 9], 1).into();
-    let authorizer = Arc::new(Authorizer::new(&Properties::new()));
     RequestContext {
         connection: Arc::new(ConnectionInfo::new(
             LISTENER.into(),
             Plane::Client,
             peer,
             Principal::anonymous(),
-            authorizer,
+            Arc::new(authorizer),
             Arc::default(),
         )),
         api: api::find(key).expect("the API is supported"),
