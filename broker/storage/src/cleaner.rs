@@ -344,13 +344,13 @@ impl LogCompaction {
                         let offset = header.base_offset;
                         tracing::warn!(segment, %offset, %error, "log compaction keeps an undecodable batch");
                     });
-                for record in unpacked.iter().flat_map(DecompressedBatch::records).flatten() {
+                let records = unpacked.iter().flat_map(DecompressedBatch::records).flatten();
+                let keys = records.filter_map(|record| {
                     let offset = header.base_offset.plus(i64::from(record.offset_delta));
-                    if let Some(key) = record.key.filter(|_| first_dirty <= offset)
-                        && !map.put(key, offset)
-                    {
-                        return Ok(false);
-                    }
+                    Some((record.key?, offset))
+                });
+                if !map.put_all(keys.filter(|(_, offset)| first_dirty <= *offset)) {
+                    return Ok(false);
                 }
             }
             map.advance_to(header.last_offset());

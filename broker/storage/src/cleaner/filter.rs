@@ -151,11 +151,13 @@ impl RecordFilter {
         let mut kept = Vec::new();
         let mut tombstones = false;
         let mut count = 0;
-        for record in unpacked.records() {
+        let newest_offsets = map.get_all(unpacked.records().map(|record| record.ok()?.key));
+        for (record, newest) in unpacked.records().zip(newest_offsets) {
             let record = record?;
             let offset = header.base_offset.plus(i64::from(record.offset_delta));
             let is_marker = header.is_control();
-            let keep = !discards && (is_marker || self.should_retain(header, &record, offset, map));
+            let is_above_map = offset > map.latest();
+            let keep = !discards && (is_marker || is_above_map || self.should_retain(header, &record, offset, newest));
             kept.push(keep);
             if keep {
                 count += 1;
@@ -195,13 +197,19 @@ impl RecordFilter {
         }
     }
 
-    fn should_retain(&self, header: &BatchHeader, record: &RecordView<'_>, offset: Offset, map: &OffsetMap) -> bool {
-        if offset > map.latest() {
-            return true;
-        }
+    /// Whether a record that the offset map covers stays. `newest` is the offset that the map has for its key.
+    fn should_retain(
+        &self,
+        header: &BatchHeader,
+        record: &RecordView<'_>,
+        offset: Offset,
+        newest: Option<Offset>,
+    ) -> bool {
         // A record without a key predates compaction of the topic. Kafka treats it as invalid and drops it.
-        let Some(key) = record.key else { return false };
-        let is_newest = map.get(key).is_none_or(|newest| offset >= newest);
+        if record.key.is_none() {
+            return false;
+        }
+        let is_newest = newest.is_none_or(|newest| offset >= newest);
         is_newest && (record.value.is_some() || !self.is_expired(header))
     }
 

@@ -5,12 +5,17 @@
 
 use protocol::ids::Offset;
 use sha2::{Digest, Sha256};
+use std::{hint::black_box, iter};
 
 const HASH_BYTES: usize = 16;
+/// The number of keys that are hashed before any of them is looked up.
+const CHUNK_KEYS: usize = 64;
+
+type KeyHash = [u8; HASH_BYTES];
 
 #[derive(Clone, Copy)]
 struct Slot {
-    hash: [u8; HASH_BYTES],
+    hash: KeyHash,
     offset: Offset,
 }
 
@@ -49,41 +54,85 @@ impl OffsetMap {
         self.latest = self.latest.max(offset);
     }
 
-    /// Returns the latest offset of `key`, if it is in the map.
-    pub fn get(&self, key: &[u8]) -> Option<Offset> {
-        let slot = &self.slots[self.find(&hash(key))];
+    /// Returns the latest offset of each key, in order: `None` for a key that is not in the map, or is `None` itself.
+    pub fn get_all<'k>(
+        &self,
+        mut keys: impl Iterator<Item = Option<&'k [u8]>>,
+    ) -> impl Iterator<Item = Option<Offset>> {
+        let chunks = iter::from_fn(move || {
+            let chunk: Vec<Option<KeyHash>> = keys.by_ref().take(CHUNK_KEYS).map(|key| key.map(hash)).collect();
+            self.prefetch(chunk.iter().flatten());
+            (!chunk.is_empty()).then_some(chunk)
+        });
+        chunks.flatten().map(|hash| self.get(&hash?))
+    }
+
+    /// Sets the offset of each key, in order. Each offset must be higher than all earlier ones. Stops at the first new
+    /// key that does not fit, and then returns `false`.
+    #[must_use]
+    pub fn put_all<'k>(&mut self, mut entries: impl Iterator<Item = (&'k [u8], Offset)>) -> bool {
+        loop {
+            let chunk: Vec<Slot> =
+                entries.by_ref().take(CHUNK_KEYS).map(|(key, offset)| Slot { hash: hash(key), offset }).collect();
+            if chunk.is_empty() {
+                return true;
+            }
+
+            self.prefetch(chunk.iter().map(|entry| &entry.hash));
+            for entry in chunk {
+                if !self.put(entry) {
+                    return false;
+                }
+            }
+        }
+    }
+
+    /// Reads the first slot of each hash. In a large map every key misses the processor's caches, and in this loop the
+    /// misses overlap, where a lookup would wait for each in turn.
+    fn prefetch<'h>(&self, hashes: impl Iterator<Item = &'h KeyHash>) {
+        for hash in hashes {
+            black_box(self.slots[self.first_slot(hash)].offset);
+        }
+    }
+
+    fn get(&self, hash: &KeyHash) -> Option<Offset> {
+        let slot = &self.slots[self.find(hash)];
         (slot.offset != Offset::UNKNOWN).then_some(slot.offset)
     }
 
-    /// Sets the offset of `key`, which must be higher than all earlier ones. Returns `false` and changes nothing if the
-    /// key is new and the map is full.
-    #[must_use]
-    pub fn put(&mut self, key: &[u8], offset: Offset) -> bool {
-        let hash = hash(key);
-        let at = self.find(&hash);
+    /// Returns `false` and changes nothing if the key is new and the map is full.
+    fn put(&mut self, entry: Slot) -> bool {
+        let at = self.find(&entry.hash);
         if self.slots[at].offset == Offset::UNKNOWN {
             if self.keys >= self.keys_max {
                 return false;
             }
             self.keys += 1;
         }
-        self.slots[at] = Slot { hash, offset };
-        self.advance_to(offset);
+        self.slots[at] = entry;
+        self.advance_to(entry.offset);
         true
     }
 
     /// Returns the slot that holds `hash`, or the empty slot for it. At least one slot is always empty.
-    fn find(&self, hash: &[u8; HASH_BYTES]) -> usize {
-        let start = u64::from_be_bytes(hash[..8].try_into().expect("eight bytes"));
-        let mut at = (start % self.slots.len() as u64) as usize;
+    fn find(&self, hash: &KeyHash) -> usize {
+        let mut at = self.first_slot(hash);
         while self.slots[at].offset != Offset::UNKNOWN && self.slots[at].hash != *hash {
-            at = (at + 1) % self.slots.len();
+            at += 1;
+            if at == self.slots.len() {
+                at = 0;
+            }
         }
         at
     }
+
+    fn first_slot(&self, hash: &KeyHash) -> usize {
+        let start = u64::from_be_bytes(hash[..8].try_into().expect("eight bytes"));
+        (start % self.slots.len() as u64) as usize
+    }
 }
 
-fn hash(key: &[u8]) -> [u8; HASH_BYTES] {
+fn hash(key: &[u8]) -> KeyHash {
     Sha256::digest(key)[..HASH_BYTES].try_into().expect("a SHA-256 digest has 32 bytes")
 }
 
@@ -103,6 +152,22 @@ mod tests {
         assert_eq!(SLOT_BYTES, 24);
     }
 
+    #[test]
+    fn offset_map_takes_no_later_entry_when_it_fills_within_chunk() {
+        const FITTING: usize = CHUNK_KEYS + 10;
+        let mut map = OffsetMap::new(((FITTING + 1) * SLOT_BYTES) as u64, 1.0, 1000);
+        // The first key comes again, just after the first one that does not fit.
+        let keys: Vec<[u8; 1]> = (0..=FITTING as u8).chain([0]).map(|key| [key]).collect();
+        let entries = keys.iter().zip(0..).map(|(key, offset)| (&key[..], Offset(offset)));
+        assert!(!map.put_all(entries));
+
+        let last = FITTING - 1;
+        assert_eq!(map.latest(), Offset(last as i64));
+        let wanted = [Some(&keys[0][..]), None, Some(&keys[last][..]), Some(&keys[FITTING][..])];
+        let found: Vec<_> = map.get_all(wanted.into_iter()).collect();
+        assert_eq!(found, [Some(Offset(0)), None, Some(map.latest()), None]);
+    }
+
     proptest! {
         #[test]
         fn offset_map_matches_model_until_full(
@@ -113,16 +178,16 @@ mod tests {
             prop_assert!(map.slots.len() * SLOT_BYTES <= (memory as usize).max(2 * SLOT_BYTES));
             for (at, key) in keys.iter().enumerate() {
                 let offset = Offset(at as i64 * 3);
-                if map.put(key, offset) {
+                if map.put_all(iter::once((&key[..], offset))) {
                     model.insert(key.clone(), offset);
                     prop_assert_eq!(map.latest(), offset);
                 } else {
                     prop_assert!(!model.contains_key(key));
                     prop_assert!(!model.is_empty());
                 }
-                for key in &keys {
-                    prop_assert_eq!(map.get(key), model.get(key).copied());
-                }
+                let found: Vec<_> = map.get_all(keys.iter().map(|key| Some(&key[..]))).collect();
+                let expected: Vec<_> = keys.iter().map(|key| model.get(key).copied()).collect();
+                prop_assert_eq!(found, expected);
             }
             let distinct: collections::SortedSet<_> = keys.iter().collect();
             if memory > 100 * 30 && keys_max as usize >= distinct.len() {
@@ -134,7 +199,7 @@ mod tests {
         fn offset_map_fits_requested_number_of_keys(keys_max in 1..500u64) {
             let mut map = OffsetMap::new(1 << 20, 0.9, keys_max);
             for at in 0..keys_max {
-                prop_assert!(map.put(&at.to_be_bytes(), Offset(at as i64)));
+                prop_assert!(map.put_all(iter::once((&at.to_be_bytes()[..], Offset(at as i64)))));
             }
         }
     }
