@@ -2,7 +2,7 @@
 //!
 //! Two jobs visit every replica instead: the retention check, because records and producers expire in any idle log, and
 //! the checkpoint of recovery points, which advance outside the replica's lock. By default they run every five minutes
-//! and every minute.
+//! and every minute. A checkpoint file that has to be rewritten also needs every replica.
 
 use super::ReplicaManager;
 use crate::partition::Partition;

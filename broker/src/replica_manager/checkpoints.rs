@@ -145,8 +145,10 @@ impl ReplicaManager {
     async fn refresh_high_watermarks(&self, dir_index: usize) {
         if self.is_outdated(dir_index, Job::HighWatermarks, |all| &all.high_watermarks, high_watermark_entry).await {
             self.write_high_watermarks(dir_index).await;
+            // A new log gets its topic id there. The other checkpoints are not worth a visit of every replica this often.
+            self.refresh_log_starts(dir_index).await;
             // Appends flush too, with `flush.messages`.
-            self.write_recovery_points(dir_index).await;
+            self.checkpoint_recovery_points(dir_index).await;
         }
     }
 
@@ -229,14 +231,20 @@ impl ReplicaManager {
     /// Checkpoints the topic id, recovery point, log start offset and cleaner offset of every log in a log directory.
     pub(super) async fn write_recovery_points(&self, dir_index: usize) {
         self.checkpoint_topic_ids(dir_index).await;
-        // A stored recovery point removes the marker of a truncation, which until then corrects the cleaner's offset too.
         self.checkpoint_cleaner_offsets(dir_index).await;
+        self.checkpoint_recovery_points(dir_index).await;
+        self.checkpoint_log_starts(dir_index).await;
+    }
+
+    /// Checkpoints the recovery point of every log in a log directory. A write error other than a full disk fails the
+    /// directory.
+    async fn checkpoint_recovery_points(&self, dir_index: usize) {
         let directory = &self.directories[dir_index];
         if directory.has_failed() {
             return;
         }
         let mut current = directory.checkpoints.lock().await;
-        let Checkpoints { recovery_points, unopened, .. } = &mut *current;
+        let Checkpoints { recovery_points, first_dirty_offsets, unopened, .. } = &mut *current;
         let partitions = self.replicas_in(dir_index);
         let Ok(points) = checkpoint_of(&partitions, |replica| Some(replica.log().recovery_point())) else { return };
         let written = replace(directory, (recovery_points, unopened), points, checkpoint::RECOVERY_POINT).await;
@@ -245,13 +253,12 @@ impl ReplicaManager {
                 if let Some(stored) = recovery_points.get(partition.topic(), partition.id().partition)
                     && let Ok(mut replica) = partition.lock()
                 {
-                    replica.recovery_point_stored(stored);
+                    let first_dirty = first_dirty_offsets.get(partition.topic(), partition.id().partition);
+                    replica.recovery_point_stored(stored, first_dirty.unwrap_or(Offset::ZERO));
                 }
             }
         }
         self.fail_on_error(dir_index, written);
-        drop(current);
-        self.checkpoint_log_starts(dir_index).await;
     }
 
     /// Checkpoints the non-zero log start offsets of a log directory, and returns the file's resulting contents. An

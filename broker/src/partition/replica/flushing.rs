@@ -111,10 +111,10 @@ impl Replica {
         self.log.is_flush_due(wall_now()).then(|| self.log.flush())
     }
 
-    /// Records that the checkpoint file now holds `stored` as the log's recovery point.
-    pub fn recovery_point_stored(&mut self, stored: Offset) {
+    /// Records that the checkpoint files now hold these as the log's recovery point and its first dirty offset.
+    pub fn recovery_point_stored(&mut self, stored: Offset, stored_first_dirty: Offset) {
         // Idle replicas get this call too. It changes no offset, but makes a flush due after a truncation.
-        self.log.untracked().recovery_point_stored(stored);
+        self.log.untracked().recovery_point_stored(stored, stored_first_dirty);
         if self.log.is_flush_due(FAR_FUTURE) {
             self.changes.schedule(Job::Flush);
         }

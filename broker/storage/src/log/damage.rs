@@ -258,7 +258,7 @@ impl Log {
             log.store_epochs();
         }
         log.producers.remove_transactions_below(log.log_start_offset);
-        log.recovery_point_stored(self.durability.recovery_point_max());
+        log.recovery_point_stored(self.durability.recovery_point_max(), Offset::ZERO);
         *self = log;
         Ok(())
     }

@@ -12,8 +12,10 @@ impl Log {
         self.durability.recovery_point()
     }
 
-    /// Records the value that the recovery point checkpoint now contains for this log.
-    pub fn recovery_point_stored(&mut self, stored: Offset) {
+    /// Records the value that the recovery point checkpoint now contains for this log. `stored_first_dirty` is the value
+    /// in the cleaner checkpoint, or zero. The marker of a truncation corrects both after a crash, and so stays until
+    /// neither is too high.
+    pub fn recovery_point_stored(&mut self, stored: Offset, stored_first_dirty: Offset) {
         self.durability.recovery_point_stored(stored);
         if self.recovery_point() < stored
             && self.truncated_to.is_none()
@@ -24,6 +26,7 @@ impl Log {
         let is_checkpoint_valid = self.durability.recovery_point() >= self.durability.recovery_point_max();
         if let Some(to) = self.truncated_to
             && is_checkpoint_valid
+            && stored_first_dirty <= self.first_dirty_offset
             && !self.durability.has_unsynced_truncation()
         {
             match Marker::Truncated(to).remove(&self.disk, &self.directory) {

@@ -627,6 +627,23 @@ fn truncation_in_gap_lowers_first_dirty_offset_to_log_end() {
 }
 
 #[test]
+fn truncation_marker_stays_until_cleaner_checkpoint_is_lowered() {
+    simulated(1, |disk, _| async move {
+        let mut log = dirty_log(&disk, compacted()).await;
+        compact_all(&mut log, &disk, CleanerConfig::default(), 100).await.expect("log should be dirty");
+        let before_truncation = log.first_dirty_offset();
+        log.truncate_to(Offset(60)).expect("disk is healthy").await.expect("disk is healthy");
+        log.flush().await.expect("disk is healthy");
+        let marker = format!("{}/{}.truncated", log.directory(), log.log_end_offset());
+
+        log.recovery_point_stored(log.recovery_point(), before_truncation);
+        assert!(disk.exists(&marker));
+        log.recovery_point_stored(log.recovery_point(), log.first_dirty_offset());
+        assert!(!disk.exists(&marker));
+    });
+}
+
+#[test]
 fn compaction_aborts_when_log_is_deleted_or_reopened() {
     simulated(1, |disk, _| async move {
         let log = dirty_log(&disk, compacted()).await;

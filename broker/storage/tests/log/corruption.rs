@@ -434,7 +434,7 @@ fn empty_log_keeps_its_start_when_checkpoints_are_lost_one_after_the_other() {
     simulated(1, |disk, device| async move {
         let mut log = create(&disk, tiny_config()).await;
         log.truncate_fully_and_start_at(Offset(14)).expect("disk is healthy").await.expect("disk is healthy");
-        log.recovery_point_stored(Offset(14));
+        log.recovery_point_stored(Offset(14), Offset::ZERO);
         close(log).await;
         assert!(device.corrupt(&format!("{DIRECTORY}/leader-epoch-checkpoint"), FileCorruption::Remove));
         for start in [14, 0] {

@@ -159,7 +159,7 @@ async fn take_step(
                 assert_eq!(log.recovery_point(), log.log_end_offset());
                 if step % 2 == 0 {
                     history.stored_recovery_point = log.recovery_point();
-                    log.recovery_point_stored(log.recovery_point());
+                    log.recovery_point_stored(log.recovery_point(), Offset::ZERO);
                 }
             }
         }

@@ -406,7 +406,7 @@ async fn log_with_stale_recovery_point(disk: &Disk) -> Log {
         leader_append(&mut log, plain_batch(3, at), 0).expect("disk is healthy");
     }
     log.flush().await.expect("disk is healthy");
-    log.recovery_point_stored(log.recovery_point());
+    log.recovery_point_stored(log.recovery_point(), Offset::ZERO);
     log.truncate_to(Offset(2)).expect("disk is healthy").await.expect("disk is healthy");
     log
 }
@@ -526,7 +526,7 @@ fn batches_appended_after_truncation_survive_earlier_failed_fsync() {
         // After the failed fsync, the page cache still serves the unwritten data until the power fails.
         let mut log = open(&disk, tiny_config(), recovery).await.expect("log should open");
         log.flush().await.expect("disk is healthy");
-        log.recovery_point_stored(log.recovery_point());
+        log.recovery_point_stored(log.recovery_point(), Offset::ZERO);
         drop(log);
         assert!(!device.files().iter().any(|path| path.ends_with("truncated")));
         device.power_loss();
