@@ -225,6 +225,11 @@ impl Admin {
     /// # Errors
     /// When no broker responds. An error for a single topic is returned in that topic's result.
     pub async fn describe_topics(&self, topics: &[String]) -> Result<AdminResults<TopicDescription>, ClientError> {
+        // A broker would take an empty list for all topics.
+        if topics.is_empty() {
+            return Ok(AdminResults::new());
+        }
+
         let deadline = time::now() + self.timeout;
         let paged = self.describe_paged(topics, deadline).await;
         match paged {

@@ -94,6 +94,15 @@ fn describe_topics_merges_all_pages() {
 }
 
 #[test]
+fn describe_topics_sends_no_request_when_list_is_empty() {
+    run_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        assert!(admin(&cluster).describe_topics(&[]).await.expect("nothing can fail").is_empty());
+        assert!(cluster.versions_seen(api::DESCRIBE_TOPIC_PARTITIONS).is_empty());
+    });
+}
+
+#[test]
 fn describe_cluster_returns_id_controller_and_brokers() {
     run_simulated(|| async {
         let cluster = FakeCluster::start(3, 1).await;

@@ -65,10 +65,6 @@ impl ConsumerGroupService {
     async fn partitions_of(&self, topics: SortedSet<&str>) -> Result<SortedMap<PartitionName, bool>, ClientError> {
         let topics: Vec<String> = topics.into_iter().map(String::from).collect();
         let mut found = SortedMap::new();
-        // A broker would treat an empty list as a request for all topics.
-        if topics.is_empty() {
-            return Ok(found);
-        }
         for (name, described) in self.admin.describe_topics(&topics).await? {
             match described {
                 Ok(topic) => found.extend(

@@ -28,9 +28,7 @@ impl Admin {
         let mut results = self.call_coordinators(&DescribeStreamsGroupsHandler(scope), groups, deadline).await;
         let topics = assigned_topics(&results);
         // The groups are worth showing even if their topics cannot be described.
-        if !topics.is_empty()
-            && let Ok(described) = self.describe_topics(&topics).await
-        {
+        if let Ok(described) = self.describe_topics(&topics).await {
             let counts = described.into_iter().filter_map(|(name, topic)| Some((name, topic.ok()?.partitions.len())));
             remove_absent_partitions(&mut results, &counts.collect());
         }

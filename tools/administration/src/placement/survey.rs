@@ -45,10 +45,6 @@ pub async fn live_brokers(session: &PlacementSession) -> Result<SortedSet<Broker
 /// Describes the partitions of those of the topics that still exist.
 pub async fn describe(session: &PlacementSession, topics: &[String]) -> Result<DescribedPartitions, ClientError> {
     let mut partitions = DescribedPartitions::new();
-    // An empty list would mean all topics.
-    if topics.is_empty() {
-        return Ok(partitions);
-    }
     for (name, outcome) in session.admin.describe_topics(topics).await? {
         let topic = match outcome {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,

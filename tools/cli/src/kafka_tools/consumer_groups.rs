@@ -330,20 +330,14 @@ async fn delete_offsets(groups: &ConsumerGroupService, options: &ToolOptions) ->
         topics.iter().filter(|topic| topic.partitions.is_empty()).map(|topic| topic.topic.clone()).collect();
     let mut existing = SortedSet::new();
     let mut statuses = SortedMap::new();
-    // Skip the request for an empty list, which a broker would treat as all topics.
-    if !whole_topics.is_empty() {
-        for (name, result) in groups
-            .admin
-            .describe_topics(&whole_topics)
-            .await
-            .map_err(|error| client_error(GroupKind::Consumer, &error))?
-        {
-            match result {
-                Ok(topic) => {
-                    existing.extend(topic.partitions.iter().map(|info| PartitionName::new(&name, info.partition)));
-                }
-                Err(error) => drop(statuses.insert((name, MISSING.to_owned()), Err(error))),
+    for (name, result) in
+        groups.admin.describe_topics(&whole_topics).await.map_err(|error| client_error(GroupKind::Consumer, &error))?
+    {
+        match result {
+            Ok(topic) => {
+                existing.extend(topic.partitions.iter().map(|info| PartitionName::new(&name, info.partition)));
             }
+            Err(error) => drop(statuses.insert((name, MISSING.to_owned()), Err(error))),
         }
     }
     let partitions = topics.iter().flat_map(|topic| topic.select(existing.iter())).collect();
