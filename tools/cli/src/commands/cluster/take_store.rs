@@ -43,6 +43,9 @@ pub struct TakeStoreArgs {
     /// Take the store over
     #[arg(long)]
     execute: bool,
+    /// Go on although a broker is down; after a restore, that broker can delete records from the store if it returns
+    #[arg(long, requires = "execute")]
+    force: bool,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -61,18 +64,7 @@ impl TakeStoreArgs {
             return Ok(());
         }
 
-        // A broker that misses the request would trust the leader epochs of its restored log.
-        if let Some(tp) = before.unknown.first() {
-            let others = if before.unknown.len() > 1 {
-                format!(" and {} more", before.unknown.len() - 1)
-            } else {
-                String::new()
-            };
-            return Err(CliError::new(format!(
-                "no leader responds for {tp}{others}: start all brokers and follow `gregor doctor`, or delete a topic \
-                 whose replicas are all lost"
-            )));
-        }
+        before.check_brokers(self.force)?;
         session.watch(Dependency::Controller, request(&session.admin)).await?;
         eprintln!("waiting for a broker to write to the object store, which can take two minutes");
         let id = time::timeout(TIMEOUT, wait_for_id(&session.admin)).await.map_err(|_| {
@@ -121,6 +113,28 @@ impl TierSurvey {
         let partitions = topics.values().flat_map(|topic| &topic.partitions);
         let absent = partitions.flat_map(|partition| partition.offline_replicas.iter().copied()).collect();
         Ok(Self { reports, unknown, absent })
+    }
+
+    /// Fails if a broker would miss the take-over, and go on trusting the leader epochs and the start of its restored log.
+    /// With `force`, that is only required of the leaders.
+    fn check_brokers(&self, force: bool) -> Result<(), CliError> {
+        if let Some(tp) = self.unknown.first() {
+            let others =
+                if self.unknown.len() > 1 { format!(" and {} more", self.unknown.len() - 1) } else { String::new() };
+            return Err(CliError::new(format!(
+                "no leader responds for {tp}{others}: start all brokers and follow `gregor doctor`, or delete a topic \
+                 whose replicas are all lost"
+            )));
+        }
+        if !self.absent.is_empty() && !force {
+            let brokers: Vec<String> = self.absent.iter().map(|broker| format!("broker {broker}")).collect();
+            let brokers = brokers.join(" and ");
+            return Err(CliError::new(format!(
+                "tiered topics have offline replicas on {brokers}, which could later delete records from the store: \
+                 start all brokers, or add --force if those replicas are lost or you have restored no backup"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns a line for each partition that the take-over changes, or of which that is not known.
@@ -230,6 +244,19 @@ async fn wait_for_id(admin: &Admin) -> Result<String, CliError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn take_over_needs_all_brokers_and_with_force_only_leaders() {
+        let mut survey = TierSurvey { reports: TierReports::new(), unknown: Vec::new(), absent: SortedSet::new() };
+        assert!(survey.check_brokers(false).is_ok());
+
+        survey.absent.extend([BrokerId(2), BrokerId(4)]);
+        assert!(survey.check_brokers(false).unwrap_err().message.contains("replicas on broker 2 and broker 4,"));
+        assert!(survey.check_brokers(true).is_ok());
+
+        survey.unknown.push(PartitionName::new("orders", protocol::ids::PartitionIndex(0)));
+        assert!(survey.check_brokers(true).unwrap_err().message.starts_with("no leader responds for orders-0"));
+    }
 
     #[test]
     fn plan_names_quarantined_and_deleted_records() {
