@@ -270,6 +270,13 @@ pub(crate) mod tests {
         controller.listener.names=CONTROLLER\nadvertised.listeners=PLAINTEXT://host.example:9092\nlog.dirs=/data";
 
     #[test]
+    fn log_directory_has_no_final_slash() {
+        let directories = log_directories(Some("/data/a/,/data//b")).expect("valid");
+        let printed: Vec<String> = directories.iter().map(|path| path.display().to_string()).collect();
+        assert_eq!(printed, ["/data/a", "/data/b"]);
+    }
+
+    #[test]
     fn broker_has_every_listener_that_is_not_for_controller() {
         let node = node_with(
             "listeners=INTERNAL://:1,CONTROLLER://:2,EXTERNAL://[::]:3,VPN://[::1]:0,BACKUP://:5 \

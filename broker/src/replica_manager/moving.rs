@@ -48,7 +48,7 @@ use storage::{AppendError, Log, LogError, RecoveryMode, StrayKind, directory};
 /// The poll interval while the throttle is exceeded or the metadata does not show the new directory yet.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The most replicas that do not exist here, and for which a log directory is noted.
-const PREFERENCES_MAX: usize = 100_000;
+pub(super) const PREFERENCES_MAX: usize = 100_000;
 
 /// An ongoing move of a replica to another log directory. Dropping it cancels the move.
 pub(super) struct ReplicaMove {

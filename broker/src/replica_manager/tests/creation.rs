@@ -1,6 +1,7 @@
 //! Tests of concurrent log creation.
 
 use super::*;
+use crate::replica_manager::moving::PREFERENCES_MAX;
 
 #[test]
 fn concurrently_created_logs_are_spread_evenly_over_directories() {
@@ -123,6 +124,17 @@ fn log_is_not_created_while_metadata_assigns_another_directory() {
         assert!(broker.partitions().get(tp(1)).is_none());
         super::moving::publish_assignments(&mut broker);
         assert_eq!(broker.await_leader(1).await.directory(), 1);
+    });
+}
+
+#[test]
+fn broker_notes_directories_for_bounded_number_of_missing_replicas() {
+    run(|| async {
+        let broker = Fixture::registered().await;
+        for partition in 0..=PREFERENCES_MAX as i32 {
+            broker.partitions().prefer_directory("orders", PartitionIndex(partition), 0);
+        }
+        assert_eq!(broker.partitions().moves.lock().preferred.len(), PREFERENCES_MAX);
     });
 }
 
