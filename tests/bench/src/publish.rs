@@ -10,7 +10,7 @@ use std::{
 #[derive(clap::Args)]
 pub struct PublishArgs {
     /// The reports to copy
-    #[arg(required = true, value_parser = ["compare", "partitions", "growth"])]
+    #[arg(required = true, value_parser = ["compare", "partitions", "growth", "soak"])]
     reports: Vec<String>,
     /// The directory to which they were written
     #[arg(long, value_name = "DIR", default_value = "target/bench/results")]

@@ -36,8 +36,8 @@ pub const CLASSIC: Case = Case {
     title: "A rolling deployment on the classic protocol",
     unit: "Members",
     method: "One node. Each member has ten partitions. A tenth of the members leave and are replaced, ten times. After \
-        each step, all members send a heartbeat every second until the partitions are evenly assigned. CPU time is for \
-        one deployment, including its pauses. During a second deployment, another group commits every 10 ms.",
+        each step, all members send a heartbeat every second until the partitions are evenly assigned. CPU time is that \
+        of the whole node for one deployment, including its pauses. During a second deployment, another group commits every 10 ms.",
     nodes: 1,
     settings: &[
         "offsets.topic.replication.factor=1",
@@ -53,6 +53,7 @@ pub const CLASSIC: Case = Case {
 pub const CONSUMER: Case = Case {
     name: "deployment-consumer",
     title: "A rolling deployment on the consumer protocol (KIP-848)",
+    method: "The deployment is the same as on the classic protocol. The coordinator assigns with its default assignor.",
     run: run::<ConsumerMember>,
     ..CLASSIC
 };
