@@ -349,9 +349,8 @@ impl FetchSessionCache {
         let epoch = epoch.checked_add(1).unwrap_or(1);
         session.epoch = epoch;
         session.last_used = now;
-        // The request may have named a partition that it also forgets.
-        requested.clear();
         if session.positions.is_empty() {
+            // As in Kafka, the request then reads the partitions that it names, although it has also forgotten them.
             return Ok(FetchContext::Sessionless);
         }
         if is_cacheable && !self.make_room_for_bytes(&session, now) {
@@ -359,6 +358,7 @@ impl FetchSessionCache {
         }
         session.changes.on_request(now);
         session.wake_changed();
+        requested.clear();
         requested.extend(session.partitions.values().map(|cached| (cached.tp.clone(), cached.params)));
         if !is_cacheable {
             return Ok(FetchContext::Sessionless);

@@ -89,10 +89,10 @@ fn incremental_request_reads_all_session_partitions() {
 }
 
 #[test]
-fn incremental_request_reads_nothing_when_it_names_and_forgets_last_partition() {
+fn incremental_request_ends_session_and_reads_last_partition_when_it_names_and_forgets_it() {
     let mut sessions = FetchSessionCache::new(10);
     let id = open_session(&mut sessions, false, 1, NOW);
-    assert_eq!(incremental(&mut sessions, (id, 1), &[(0, 7)], &[0]), Ok(Vec::new()));
+    assert_eq!(incremental(&mut sessions, (id, 1), &[(0, 7)], &[0]), Ok(vec![(0, 7)]));
     assert!(sessions.is_empty());
 }
 

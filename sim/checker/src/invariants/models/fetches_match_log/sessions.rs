@@ -90,6 +90,11 @@ impl FetchSessions {
                 session.partitions.retain(|partition| partition.key != key);
             }
         }
+
+        // An empty session ends, and the request then reads what it names (`FetchManager.newContext`).
+        if session.partitions.is_empty() {
+            add_requested(&mut session.partitions, request);
+        }
         Some(session.partitions.clone())
     }
 
