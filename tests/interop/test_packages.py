@@ -80,9 +80,10 @@ def test_wheel_works_without_rust_on_path(install, work, check):
     with check("gregor sim init gives the action only inputs that it has"):
         example.run("gregor", "sim", "init")
         workflow = yaml.safe_load((example.directory / ".github/workflows/gregor.yml").read_text())
-        steps = {step.get("name"): step.get("with") for step in workflow["jobs"]["scenarios"]["steps"]}
+        steps = workflow["jobs"]["scenarios"]["steps"]
+        inputs = {name for step in steps if step.get("uses") == "./.gregor" for name in step.get("with", {})}
         assert re.fullmatch("([0-9a-f]{40})?", workflow["env"]["SOURCE_COMMIT"])
-        assert steps["Install gregor, and check the deployment"].keys() <= ACTION["inputs"].keys()
+        assert inputs and inputs <= ACTION["inputs"].keys()
 
 
 def test_jar_passes_test_with_fault(install, exclusive):

@@ -119,9 +119,10 @@ class ClassicMembers:
             return
         member = g.pick(*group.speaking(CLASSIC))
         if member.instance and g.chance(0.5):
-            # A static member restarts (KIP-345).
+            # A static member restarts (KIP-345). It keeps its topics: for others, gregor rebalances the group and
+            # Kafka does not (KAFKA-12759).
             member.id = ""
-        if g.chance(0.4):
+        elif g.chance(0.4):
             member.topics = g.some(g.topics, 2)
         self.rebalance(group, member)
 
