@@ -95,7 +95,8 @@ fn judge_recovery_points(checkpoint: &FileImage, unsynced: &[DirectoryImage]) ->
 /// The next start trusts every log that is not marked `unrecovered`, and the broker stays eligible as leader (KIP-966).
 fn judge_clean_shutdown(unsynced: &[DirectoryImage]) -> Result<(), String> {
     for log in unsynced {
-        if directory::parse_name(&log.path).is_some() && log.durable_file("unrecovered").is_none() {
+        let is_log = directory::parse_name(&log.path).is_some() && !logs::is_unfinished(log);
+        if is_log && log.durable_file("unrecovered").is_none() {
             logs::require_all(log)
                 .map_err(|lack| format!("writes the clean shutdown file, but in {} {lack}", log.path))?;
         }

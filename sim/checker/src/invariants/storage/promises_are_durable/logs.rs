@@ -55,6 +55,12 @@ fn require_path(log: &DirectoryImage) -> Result<(), String> {
     if log.is_path_durable { Ok(()) } else { Err("the name of that directory is not synced".to_owned()) }
 }
 
+/// Returns whether the creation of the log has not ended: it has no durable topic id, and has never had a record.
+pub(super) fn is_unfinished(log: &DirectoryImage) -> bool {
+    let mut segments = log.files.iter().chain(log.durable_files()).filter(|file| file.name.ends_with(".log"));
+    log.durable_file(TOPIC_ID).is_none() && segments.all(|segment| segment.bytes.is_empty())
+}
+
 /// Requires that a power loss changes none of the files that an opened log reads.
 pub(super) fn require_all(log: &DirectoryImage) -> Result<(), String> {
     require_if_present(log, &[EPOCHS, TOPIC_ID])?;

@@ -134,6 +134,21 @@ fn clean_shutdown_copy_and_quarantine_need_all_files() {
 }
 
 #[test]
+fn clean_shutdown_needs_no_file_of_log_whose_creation_has_not_ended() {
+    let shuts_down = |files: &[FileImage], at_last_sync: &[FileImage]| {
+        let log = DirectoryImage { files_at_last_sync: Some(at_last_sync.to_vec()), ..directory(files) };
+        verdict(Promise::ShutsDownCleanly(vec![log]))
+    };
+    let empty = synced("0.log", "");
+    let topic_id = synced("partition.metadata", "id");
+    assert_eq!(shuts_down(std::slice::from_ref(&empty), &[]), Ok(()));
+
+    let lack = "the directory entry of 00000000000000000000.log is not synced";
+    assert_violation(shuts_down(&[segment(0, 2)], &[]), lack);
+    assert_violation(shuts_down(&[empty, topic_id.clone()], &[topic_id]), lack);
+}
+
+#[test]
 fn first_append_needs_durable_identity_and_no_stale_proof() {
     let topic_id = synced("partition.metadata", "id");
     let log = directory(&[segment(0, 0), topic_id.clone()]);
