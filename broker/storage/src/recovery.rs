@@ -214,7 +214,7 @@ async fn sync_snapshot_at_start(
     }
 
     let failed = |error| LogError::io("sync", &path, error);
-    disk.open(&path, OpenMode::Existing).map_err(failed)?.sync().await.map_err(failed)?;
+    write_again(disk, &path)?.sync().await.map_err(failed)?;
     disk.sync_directory(directory).await.map_err(failed)
 }
 
@@ -599,6 +599,19 @@ pub(crate) fn read_if_present(disk: &Disk, path: &str) -> Result<Option<Vec<u8>>
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(LogError::io("read", path, error)),
     }
+}
+
+/// Overwrites a file with its own contents, and returns it for syncing. If an fsync of the previous process has failed,
+/// another one alone would write nothing.
+fn write_again(disk: &Disk, path: &str) -> Result<File, LogError> {
+    let file = disk.open(path, OpenMode::Existing).map_err(|error| LogError::io("open", path, error))?;
+    let bytes = disk.read(path).map_err(|error| LogError::io("read", path, error))?;
+    match file.write_at(&bytes, 0).map_err(|error| LogError::io("write", path, error)) {
+        // Some file systems need space to overwrite, and a node must start on a full disk.
+        Err(error) if error.is_disk_full() => tracing::warn!(%error, "failed to write a file again"),
+        written => written?,
+    }
+    Ok(file)
 }
 
 /// Replaces the contents of a file, and returns it for syncing.

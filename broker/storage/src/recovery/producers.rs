@@ -13,10 +13,7 @@ use protocol::{
     ids::{Offset, WallMillis},
     record_batch::{EndTransactionMarker, check_crc},
 };
-use runtime::{
-    disk::{Disk, OpenMode},
-    mutant,
-};
+use runtime::{disk::Disk, mutant};
 use std::ops::RangeInclusive;
 
 /// Returns the producer snapshot at `offset`, or `None` if it is missing or unreadable.
@@ -132,8 +129,7 @@ impl Log {
     pub(super) fn include_last_snapshots_in_next_flush(&self, recovery_point: Offset) -> Result<(), LogError> {
         for offset in self.snapshots.range(recovery_point..) {
             let path = format!("{}.snapshot", stem(&self.directory, *offset));
-            let file = self.disk.open(&path, OpenMode::Existing).map_err(|error| LogError::io("open", &path, error))?;
-            self.durability.register_aux_file(*offset, file);
+            self.durability.register_aux_file(*offset, super::write_again(&self.disk, &path)?);
         }
         Ok(())
     }

@@ -509,6 +509,35 @@ fn truncated_records_do_not_reappear_before_newer_ones_after_power_loss() {
 }
 
 #[test]
+fn producer_snapshots_survive_earlier_failed_fsync() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, tiny_config()).await;
+        for sequence in 0..30 {
+            leader_append(&mut log, producer_batch((1, 0, sequence), 1, 0), 0).expect("disk is healthy");
+        }
+        drop(log);
+
+        let mut snapshots = device.files();
+        snapshots.retain(|path| path.ends_with(".snapshot"));
+        assert!(!snapshots.is_empty(), "the log has rolled");
+        device.set_faults(DiskFaults { sync_error: 1000, ..DiskFaults::default() });
+        for path in &snapshots {
+            assert!(disk.open(path, OpenMode::Existing).expect("the file exists").sync().await.is_err());
+        }
+        device.set_faults(DiskFaults::default());
+
+        let recovery = RecoveryMode::Unclean { recovery_point: Offset(0) };
+        let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
+        log.flush().await.expect("disk is healthy");
+        drop(log);
+        let contents = || snapshots.iter().map(|path| disk.read(path).expect("the file exists")).collect::<Vec<_>>();
+        let flushed = contents();
+        device.power_loss();
+        assert_eq!(contents(), flushed);
+    });
+}
+
+#[test]
 fn batches_appended_after_truncation_survive_earlier_failed_fsync() {
     simulated(1, |disk, device| async move {
         let mut log = log_with_stale_recovery_point(&disk).await;
