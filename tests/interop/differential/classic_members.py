@@ -118,12 +118,13 @@ class ClassicMembers:
             self.rebalance(group, self.groups.new_member(CLASSIC))
             return
         member = g.pick(*group.speaking(CLASSIC))
-        if member.instance and g.chance(0.5):
-            # A static member restarts (KIP-345). It keeps its topics: for others, gregor rebalances the group and
-            # Kafka does not (KAFKA-12759).
+        restarts = member.instance and g.chance(0.5)
+        topics = g.some(g.topics, 2) if g.chance(0.4) else member.topics
+        if restarts:
+            # A static member (KIP-345) keeps its topics: for others, gregor rebalances and Kafka does not (KAFKA-12759).
             member.id = ""
-        elif g.chance(0.4):
-            member.topics = g.some(g.topics, 2)
+        else:
+            member.topics = topics
         self.rebalance(group, member)
 
     @action(1)
