@@ -138,7 +138,12 @@ class ClassicMembers:
             {"ProtocolType": g.pick("", "connect")},
             {"Protocols": g.pick([], [{"Name": "other", "Metadata": subscription([])}])},
         )
-        self.groups.call(group, "JoinGroup", join_request(group.name, member) | mistake, client=member.client)
+        body = join_request(group.name, member) | mistake
+        response = self.groups.call(group, "JoinGroup", body, client=member.client)
+        if response["ErrorCode"] == "NONE" and body["MemberId"] == "stranger":
+            # A consumer group admits an unknown member id. After a downgrade, every rebalance would wait for it.
+            leave = {"GroupId": group.name, "MemberId": "stranger"}
+            g.call("LeaveGroup", leave, g.coordinator(GROUP, group.name), version=0)
 
     @action(0.7)
     def sync_with_mistake(self):

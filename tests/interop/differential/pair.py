@@ -95,7 +95,7 @@ class Pair:
         if "retry" in (actions := self.judge(request, kafka, gregor)):
             kafka = self.retry_on_kafka(request, kafka)
             assert "retry" not in self.judge(request, kafka, gregor), f"Kafka has not completed {request}"
-        assert kafka[CONNECTION] != "silent", f"neither cluster answers {request}"
+        assert kafka[CONNECTION] != "silent", self.report(request, [], "Neither cluster answers")
         request.outcome = ", ".join(outcomes(kafka))
         self.coverage.count(request, kafka)
         if actions - {"continue"}:
@@ -177,13 +177,13 @@ class Pair:
         wanted |= {it.body.get("TransactionalId") for it in candidates if wanted & names(str(it))} - {None}
         return [it for it in candidates if not wanted or wanted & names(str(it))]
 
-    def report(self, request, differences):
+    def report(self, request, differences, heading="The responses differ for"):
         related = self.related(request, differences)
         return "\n".join(
             [
                 f"The last of {len(related)} related requests, with Kafka's outcomes:",
                 *(f"  {it.number}. {it} -> {it.outcome}" for it in related[-HISTORY_MAX:]),
-                f"The responses differ for\n  {request.number}. {request}",
+                f"{heading}\n  {request.number}. {request}",
                 *(f"    {it}" for it in differences),
             ]
         )
