@@ -95,6 +95,8 @@ struct LogDirectory {
     has_stale_checkpoint: AtomicBool,
     /// The number of quarantined logs and partial logs that may be the only copy, as of the last check.
     strays: AtomicUsize,
+    /// The number of logs that a move replaces or has replaced, and that still have their names. No shutdown closes them.
+    replaced_logs: AtomicUsize,
     origins: strays::LogOrigins,
     /// Limits concurrent log creations.
     creations: Semaphore,

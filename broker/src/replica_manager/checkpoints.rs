@@ -15,7 +15,7 @@ use metadata::config::broker_keys;
 use protocol::ids::{BrokerEpoch, Offset, PartitionIndex};
 use runtime::disk::Stalled;
 use runtime::sync::{Shutdown, mpsc};
-use runtime::{buggify, reachable, time};
+use runtime::{buggify, mutant, reachable, time};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -348,8 +348,9 @@ impl ReplicaManager {
     }
 
     /// Stops every replica and shuts down cleanly, so that the next start needs no log recovery: closes the logs,
-    /// writes the checkpoints, and finally writes the clean shutdown file. That file is omitted without a broker epoch
-    /// or after any failure. A log directory that hangs is left as after a crash.
+    /// writes the checkpoints, and finally writes the clean shutdown file. That file is omitted without a broker epoch,
+    /// after any failure, and beside the old log of an unfinished move. A log directory that hangs is left as after a
+    /// crash.
     pub async fn shutdown(self: &Arc<Self>, broker_epoch: Option<BrokerEpoch>) {
         self.replicas.lock().stopped = true;
         join_all(self.directories.iter().enumerate().map(|(dir_index, directory)| {
@@ -359,7 +360,8 @@ impl ReplicaManager {
         .await;
     }
 
-    async fn close_directory(&self, dir_index: usize, broker_epoch: Option<BrokerEpoch>) {
+    #[mutant("replaced-log-is-clean", directory.replaced_logs.load(Ordering::Acquire) => 0)]
+    pub(super) async fn close_directory(&self, dir_index: usize, broker_epoch: Option<BrokerEpoch>) {
         let directory = &self.directories[dir_index];
         let partitions = self.replicas_in(dir_index);
         for partition in &partitions {
@@ -381,6 +383,7 @@ impl ReplicaManager {
         let stored = directory.checkpoints.lock().await;
         is_clean &= !directory.has_failed() && !stored.is_any_unmarked;
         is_clean &= !directory.has_stale_checkpoint.load(Ordering::Acquire);
+        is_clean &= directory.replaced_logs.load(Ordering::Acquire) == 0;
         if let Some(broker_epoch) = broker_epoch.filter(|_| is_clean)
             && let Err(error) =
                 directory::write_clean_shutdown(&directory.disk, broker_epoch, &stored.recovery_points).await

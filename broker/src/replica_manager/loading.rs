@@ -345,6 +345,7 @@ async fn open_directory(
         is_nearly_full: AtomicBool::new(false),
         has_stale_checkpoint: AtomicBool::new(false),
         strays: AtomicUsize::new(0),
+        replaced_logs: AtomicUsize::new(0),
         origins,
         checkpoints: AsyncMutex::new(checkpoints),
         creations,

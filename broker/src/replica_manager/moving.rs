@@ -17,7 +17,8 @@
 //! [`crate::partition::replica::moving`], not this module, decides whether an append is allowed.
 //!
 //! A crash during the swap leaves one complete log, or two identical ones. If the next start finds two logs, it keeps
-//! the one that contains the other (`broker/src/replica_manager/loading.rs`).
+//! the one that contains the other (`broker/src/replica_manager/loading.rs`). A shutdown before the old log is renamed
+//! is not clean: that log is not synced, and lacks the records that have arrived since the swap.
 
 mod copying;
 mod plan;
@@ -422,9 +423,12 @@ impl ReplicaManager {
         let start_state = (RecoveryMode::Clean, Offset::ZERO);
         let opened = Log::open_from(&disk, &final_name, view.config.clone(), start_state, wall_now()).await;
         let kept_as = partition.lock().ok().and_then(|replica| replica.move_source()?.kept_as);
+        // If the target hangs after the swap, this task ends there, and the old log stays for good.
+        let replaced_logs = &self.directories[from].replaced_logs;
+        replaced_logs.fetch_add(1, Ordering::AcqRel);
         let switched = opened.map(|copy| partition.replace_log(copy, to, view, &held));
         drop(held);
-        match switched {
+        let result = match switched {
             Ok(Ok(old)) => {
                 reachable!("a replica moved to another directory");
                 tracing::info!(partition = %partition.id(), topic = %partition.topic(), to = %disk.root(), "replica moved to another log directory");
@@ -445,7 +449,9 @@ impl ReplicaManager {
                 self.quarantine(to, &final_name, StrayKind::Leftover);
                 Err(error.into())
             }
-        }
+        };
+        replaced_logs.fetch_sub(1, Ordering::AcqRel);
+        result
     }
 
     /// Restarts the moves and repairs that a shutdown or crash interrupted, for the replicas that this broker still hosts.

@@ -325,6 +325,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "replaced-log-is-clean",
+        source: "KIP-113, KIP-966",
+        about: "a shutdown is clean although the old log of a move is neither closed nor renamed",
+        expected: &["promises_are_durable"],
+        seeds_max: 5000,
+    },
+    Mutant {
         name: "flush-skips-closed-segments",
         source: "LocalLog.flush",
         about: "a flush syncs only the active segment",

@@ -114,6 +114,31 @@ fn move_leaves_one_complete_log_after_power_loss_at_any_point() {
 }
 
 #[test]
+fn old_log_gets_no_clean_shutdown_when_target_hangs_after_swap() {
+    run(|| async {
+        let (mut fixture, partition) = two_directories().await;
+        append(&partition);
+        // The move stops at the target's checkpoints, which it writes between the swap and the old log's deletion.
+        let partitions = fixture.partitions().clone();
+        partitions.start_move(partition.clone(), 1);
+        while !partitions.directories[1].disk.exists(&partition.directory_name()) {
+            publish_assignments(&mut fixture);
+            time::sleep(Duration::from_micros(10)).await;
+        }
+        let _hang = partitions.directories[1].checkpoints.lock().await;
+        settle().await;
+        assert_eq!(partition.directory(), 1);
+        append(&partition);
+
+        partitions.close_directory(0, Some(BrokerEpoch(7))).await;
+        // The operator turns the machine off, and removes the disk that hangs.
+        fixture.disk.power_loss();
+        fixture.other_disks.clear();
+        assert_eq!(fixture.start().await, None, "the old log lacks a record");
+    });
+}
+
+#[test]
 fn cancelled_move_removes_future_log() {
     run(|| async {
         let (mut fixture, partition) = two_directories().await;
