@@ -255,6 +255,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 2000,
     },
     Mutant {
+        name: "damage-is-not-repaired",
+        source: "protocol-aware recovery (FAST 2018)",
+        about: "a replica that detects a corrupt batch neither repairs its log nor hands over its leadership",
+        expected: &["progress_under_minority_fault", "damage_is_repaired", "settles"],
+        seeds_max: 2000,
+    },
+    Mutant {
         name: "repair-accepts-hole",
         source: "protocol-aware recovery (FAST 2018)",
         about: "a repair gives up damaged records while the replica with an intact copy is away",

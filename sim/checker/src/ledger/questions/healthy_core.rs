@@ -10,6 +10,7 @@
 //!
 //! - The faults have exceeded its fault budget, so it may have to wait for an operator.
 //! - It needs a replica that must first catch up, and replication is throttled.
+//! - A replica or a client has to read a corrupt batch of the leader, and all intact copies are outside the core.
 //! - Its ISR has to change, and a fault delays the leader's request for that.
 //! - A member of its ISR has a slow disk or link. That member stays in the ISR, and delays every commit.
 //! - A faulty broker gives the client metadata without the partition or its leader. The client may keep asking that
@@ -49,6 +50,15 @@ pub struct LastingFaults {
     pub since: SimTime,
     /// The brokers that they neither impair nor keep from the active controller.
     pub healthy_brokers: Vec<BrokerId>,
+}
+
+/// What a core is needed for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// The ISR commits new records.
+    Append,
+    /// Old records are read too: by a consumer, by a coordinator, or by a replica that catches up to join the core.
+    Read,
 }
 
 /// The cluster under some of its faults.
@@ -150,8 +160,8 @@ impl Faulted<'_> {
         !(may_be_in_sync && view.partition(tp).is_some_and(is_assigned))
     }
 
-    /// Returns whether a partition has a core. With `may_catch_up`, replicas outside the ISR can belong to it.
-    fn has_core(&self, tp: TopicPartition, state: &PartitionImage, may_catch_up: bool) -> bool {
+    /// Returns whether a partition has a core for a purpose.
+    fn has_core(&self, tp: TopicPartition, state: &PartitionImage, purpose: Purpose) -> bool {
         if self.ledger.guarantees.is_exposed(tp) {
             return false;
         }
@@ -166,10 +176,16 @@ impl Faulted<'_> {
         }
 
         let Some(voters) = self.needed_voters() else { return false };
+        let may_catch_up = purpose == Purpose::Read && !self.ledger.metadata.is_throttled();
         let Some(replicas) = self.needed_replicas(tp, state, may_catch_up) else { return false };
         let Some(candidates) = self.needed_candidates(tp, state) else { return false };
+        let mut needs = vec![voters, replicas, candidates];
+        if purpose == Purpose::Read {
+            let Some(sources) = self.needed_repair_sources(tp, state) else { return false };
+            needs.extend(sources);
+        }
         let links = Vec::from_iter(self.links());
-        leaves_core(&[voters, replicas, candidates], &outside, &links)
+        leaves_core(&needs, &outside, &links)
     }
 
     /// Returns the leader of a partition, unless it must be replaced.
@@ -257,6 +273,13 @@ impl Faulted<'_> {
         Some(NeededNodes { nodes: state.replicas.to_vec(), spare: 0 })
     }
 
+    /// Returns the replicas that can replace each corrupt batch of the leader, or `None` if a batch has no such replica.
+    fn needed_repair_sources(&self, tp: TopicPartition, state: &PartitionImage) -> Option<Vec<NeededNodes>> {
+        let Some(leader) = self.leader(state).filter(|_| !self.obstacles.is_empty()) else { return Some(Vec::new()) };
+        let sources = self.ledger.replication().repair_sources(leader, tp);
+        sources.into_iter().map(|replicas| NeededNodes::at_least(1, replicas)).collect()
+    }
+
     fn status(&self, tp: TopicPartition, client: BrokerId) -> CoreStatus {
         let metadata = &self.ledger.metadata;
         let Some(state) = metadata.image.partition(tp) else { return CoreStatus::Missing };
@@ -280,9 +303,10 @@ impl Faulted<'_> {
             all_know_leader &= known.leader == state.leader;
         }
 
-        if all_know_leader && self.has_core(tp, state, false) {
+        let can_append = self.has_core(tp, state, Purpose::Append);
+        if all_know_leader && can_append {
             CoreStatus::Ready
-        } else if self.has_core(tp, state, !metadata.is_throttled()) {
+        } else if can_append || self.has_core(tp, state, Purpose::Read) {
             CoreStatus::CatchingUp
         } else {
             CoreStatus::Missing
@@ -296,7 +320,9 @@ impl Faulted<'_> {
             return false;
         }
         let mut partitions = self.ledger.metadata.image.partitions();
-        partitions.all(|(tp, _)| self.status(tp, BrokerId::NONE) != CoreStatus::Missing)
+        partitions.all(|(tp, state)| {
+            self.status(tp, BrokerId::NONE) != CoreStatus::Missing && self.has_core(tp, state, Purpose::Read)
+        })
     }
 
     fn delays_clients(&self, obstacle: &Obstacle, spans_leaders: bool) -> bool {
@@ -397,6 +423,8 @@ mod tests {
     };
     use Impairment::{Cut, Delay, Link, Messages, Nodes};
     use metadata::record::Record;
+    use protocol::ids::Offset;
+    use storage::event::AppendOrigin;
 
     /// Broker 1 leads three replicas, of which two must be in sync. 101 is the active one of three controllers.
     fn under(faults: &[Impairment]) -> Fixture {
@@ -446,6 +474,26 @@ mod tests {
     fn core_waits_for_replica_outside_isr_and_needs_one_to_elect() {
         assert_eq!(status(under(&[Nodes(vec![2])]).record(in_sync(&[1, 2]))), CatchingUp);
         assert_eq!(status(under(&[Nodes(vec![1])]).record(in_sync(&[1]))), Missing);
+    }
+
+    #[test]
+    fn core_needs_intact_copy_of_corrupt_batch_only_to_read_it() {
+        // The leader's only batch is corrupt, and broker 2 is cut off.
+        let corrupt = |with_batch: &[i32], isr: &[i32]| {
+            let mut fixture = under(&[cut(2, &[1, 3, 101, 102, 103])]).record(in_sync(isr));
+            for broker in with_batch {
+                let origin = if *broker == 1 { AppendOrigin::Leader } else { AppendOrigin::Follower };
+                fixture = fixture.append(*broker, 0, 0, 7, origin);
+            }
+            fixture.inject(ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) })
+        };
+        let can_last = |fixture: Fixture| fixture.ledger.availability().faults_outside_core(&[1], false).ids == [1];
+
+        assert_eq!(status(corrupt(&[1, 2, 3], &[1, 2])), CatchingUp);
+        assert_eq!(status(corrupt(&[1, 2], &[1, 2])), Missing, "broker 3 cannot catch up");
+        assert_eq!(status(corrupt(&[1, 2], &[1, 2, 3])), Ready, "an append reads no old batch");
+        assert!(can_last(corrupt(&[1, 2, 3], &[1, 2, 3])));
+        assert!(!can_last(corrupt(&[1, 2], &[1, 2, 3])), "a consumer cannot read the batch");
     }
 
     #[test]

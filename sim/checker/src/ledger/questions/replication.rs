@@ -106,13 +106,18 @@ impl<'a> ReplicationView<'a> {
         !self.ledger.guarantees.is_durable(tp) && !self.is_repairable(leader, tp)
     }
 
-    /// Returns whether each corrupt batch of a replica is intact on another running one. Where tombstones may have
-    /// expired, logs cannot always be joined, so one replica must have all of them. If corruption keeps a log from
-    /// being opened, all of its batches count as corrupt.
+    /// Returns whether each corrupt batch of a replica is intact on another running one.
     pub fn is_repairable(self, broker: BrokerId, tp: TopicPartition) -> bool {
+        self.repair_sources(broker, tp).iter().all(|sources| !sources.is_empty())
+    }
+
+    /// Returns, for each corrupt batch of a replica, the running replicas on which it is intact. Where tombstones may
+    /// have expired, logs cannot always be joined, so one replica must have all of them. If corruption keeps a log from
+    /// being opened, all of its batches count as corrupt.
+    pub(super) fn repair_sources(self, broker: BrokerId, tp: TopicPartition) -> Vec<Vec<BrokerId>> {
         let ledger = self.ledger;
         let Some((state, own)) = ledger.metadata.image.partition(tp).zip(ledger.nodes.replica(broker, tp)) else {
-            return true;
+            return Vec::new();
         };
         let is_compacted = ledger.compaction.history(tp).is_some_and(|cleaned| cleaned.has_removals());
         let has_intact = |id: BrokerId, batch: &Batch| {
@@ -124,17 +129,15 @@ impl<'a> ReplicationView<'a> {
             self.has_batch(id, tp, batch, own) && is_intact
         };
         let is_open = |id: BrokerId| ledger.nodes.replica(id, tp).is_some_and(|peer| !peer.is_closed);
-        let is_replaceable = |batch: &Batch| {
-            if batch.end() <= own.log_start_offset {
-                return true;
-            }
-            state.replicas.iter().any(|id| is_open(*id) && has_intact(*id, batch))
+        let sources = |batch: &Batch| {
+            let intact = state.replicas.iter().copied().filter(|id| is_open(*id) && has_intact(*id, batch));
+            (batch.end() > own.log_start_offset).then(|| intact.collect())
         };
 
         if own.is_closed && ledger.corruption.is_corrupt(broker, tp) {
-            return own.log.between(own.log_start_offset, own.log_end_offset).iter().all(is_replaceable);
+            return own.log.between(own.log_start_offset, own.log_end_offset).iter().filter_map(sources).collect();
         }
-        ledger.corruption.offsets(broker, tp).filter_map(|offset| own.log.at(offset)).all(is_replaceable)
+        ledger.corruption.offsets(broker, tp).filter_map(|offset| own.log.at(offset)).filter_map(sources).collect()
     }
 
     /// Returns whether a running broker has as much of a batch as the replica `to` needs.
