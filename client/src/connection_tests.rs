@@ -108,6 +108,25 @@ fn connection_closes_when_abandoned_request_exceeds_request_timeout() {
 }
 
 #[test]
+fn timeout_closes_connection_only_when_no_earlier_request_is_awaited() {
+    run_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let connection = connect(&cluster).await;
+        let version = connection.version_of::<MetadataRequest>().expect("the API is supported");
+        cluster.inject(api::METADATA, [RequestFault::Delay(SOON * 10)]);
+        let slow = connection.submit(version, &metadata(), SOON * 20).expect("open");
+        let behind = connection.call_or_close(&metadata(), SOON).await;
+        assert!(matches!(behind, Err(ClientError::Timeout { .. })), "{behind:?}");
+        slow.wait().await.expect("the connection is still open");
+        connection.call(&metadata()).await.expect("it takes new requests");
+
+        cluster.inject(api::METADATA, [RequestFault::Delay(SOON * 10)]);
+        connection.call_or_close(&metadata(), SOON).await.expect_err("the response is late");
+        assert!(connection.is_closed());
+    });
+}
+
+#[test]
 fn admin_request_outlasts_timeout_of_abandoned_request() {
     run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;

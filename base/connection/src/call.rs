@@ -1,7 +1,10 @@
 //! Requests that close their connection when they time out. [`ClientError::close_on_timeout`] explains why.
+//!
+//! A request that times out behind an earlier one says nothing about the peer, and leaves the connection open: a Metadata
+//! request must not fail a commit that waits for replication. The timeout of the earlier request then decides.
 
-use crate::{ClientError, Connection};
-use protocol::messages::Request;
+use crate::{ClientError, Connection, is_admin_request};
+use protocol::{api::ApiKey, messages::Request};
 use std::time::Duration;
 
 impl Connection {
@@ -23,6 +26,21 @@ impl Connection {
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, ClientError> {
-        self.submit(version, request, timeout)?.wait().await.inspect_err(|error| error.close_on_timeout(self))
+        let pending = self.submit(version, request, timeout)?;
+        let correlation_id = pending.correlation_id();
+        let result = pending.wait().await;
+        if let Err(error) = &result
+            && !self.has_earlier_request(correlation_id)
+        {
+            error.close_on_timeout(self);
+        }
+        result
+    }
+
+    /// Returns whether a caller still waits for a request that was submitted before this one. An admin request does not
+    /// count: it outlasts the timeout of another anyway, and new requests should not queue behind it.
+    fn has_earlier_request(&self, correlation_id: i32) -> bool {
+        let state = self.handle.shared.state.lock();
+        state.waiting.range(..correlation_id).any(|(_, (key, _))| !is_admin_request(ApiKey(*key)))
     }
 }

@@ -19,6 +19,10 @@ impl<R: Request> PendingResponse<R> {
         Self { call, version, response: PhantomData }
     }
 
+    pub(super) fn correlation_id(&self) -> i32 {
+        self.call.correlation_id
+    }
+
     /// Waits for the response and decodes it.
     ///
     /// # Errors
