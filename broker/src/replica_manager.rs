@@ -47,7 +47,7 @@ use protocol::ids::{
 use protocol::internal::DirectoryFault;
 use runtime::disk::{DirectoryLock, Disk, Stalled};
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
-use runtime::{reachable, task};
+use runtime::{reachable, task, time::Instant};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use storage::Checkpoint;
@@ -104,6 +104,8 @@ struct LogDirectory {
     elections: Arc<Semaphore>,
     /// The contents of the checkpoint files. The lock serializes writes to them.
     checkpoints: AsyncMutex<Checkpoints>,
+    /// When the last complete checkpoint for the logs that have moved here began. Held during the next one.
+    moves_checkpointed_at: AsyncMutex<Option<Instant>>,
     /// Held while retention runs, so that a run that finds nothing to delete ends after the one that has found it.
     retention: AsyncMutex<()>,
     _lock: DirectoryLock,

@@ -350,6 +350,7 @@ async fn open_directory(
         checkpoints: AsyncMutex::new(checkpoints),
         creations,
         elections: Arc::new(Semaphore::new(super::DISK_CONCURRENCY)),
+        moves_checkpointed_at: AsyncMutex::new(None),
         retention: AsyncMutex::new(()),
         _lock: lock,
     };

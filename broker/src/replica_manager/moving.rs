@@ -17,8 +17,9 @@
 //! [`crate::partition::replica::moving`], not this module, decides whether an append is allowed.
 //!
 //! A crash during the swap leaves one complete log, or two identical ones. If the next start finds two logs, it keeps
-//! the one that contains the other (`broker/src/replica_manager/loading.rs`). A shutdown before the old log is renamed
-//! is not clean: that log is not synced, and lacks the records that have arrived since the swap.
+//! the one that contains the other (`broker/src/replica_manager/loading.rs`). Appends resume only when the old log is
+//! renamed, because a start without the target would otherwise serve a log that lacks them. A shutdown before that is
+//! not clean: nothing has synced the old log.
 
 mod copying;
 mod plan;
@@ -27,7 +28,7 @@ use super::{ReplicaManager, removal::remove_directory};
 use crate::clock::wall_now;
 use crate::event::DirectoryAction;
 use crate::partition::{
-    Partition,
+    Partition, STALL_WAIT_MAX,
     context::DirAssignment,
     replica::moving::{FreezeGuard, MoveSource},
     storage_error,
@@ -37,7 +38,7 @@ use metadata::image::Image;
 use plan::CopyPosition;
 use protocol::error_code::ErrorCode;
 use protocol::ids::{DirectoryId, Offset, PartitionIndex, TopicPartition};
-use runtime::disk::Stalled;
+use runtime::disk::{Disk, Stalled};
 use runtime::mutant;
 use runtime::{mark, rand, reachable, sometimes, task, time};
 use std::path::Path;
@@ -415,43 +416,71 @@ impl ReplicaManager {
         let final_name = partition.directory_name();
         let disk = self.directories[to].disk.clone();
         self.remove_checkpoints(to, partition.topic(), partition.id().partition).await?;
-        let io = |error| LogError::Malformed { path: final_name.clone(), reason: format!("rename failed: {error}") };
-        disk.rename(name, &final_name).map_err(io)?;
-        disk.sync_directory("").await.map_err(io)?;
+        // A log that is in the way is no failure of the disk.
+        let malformed =
+            |error| LogError::Malformed { path: final_name.clone(), reason: format!("rename failed: {error}") };
+        disk.rename(name, &final_name).map_err(malformed)?;
+
         // The copy has the name of a log now, so it must be swapped in or removed below, even if the lock is lost.
-        // This directory has not checkpointed its log start offset, so it keeps all its segments.
-        let start_state = (RecoveryMode::Clean, Offset::ZERO);
-        let opened = Log::open_from(&disk, &final_name, view.config.clone(), start_state, wall_now()).await;
-        let kept_as = partition.lock().ok().and_then(|replica| replica.move_source()?.kept_as);
-        // If the target hangs after the swap, this task ends there, and the old log stays for good.
-        let replaced_logs = &self.directories[from].replaced_logs;
-        replaced_logs.fetch_add(1, Ordering::AcqRel);
-        let switched = opened.map(|copy| partition.replace_log(copy, to, view, &held));
-        drop(held);
-        let result = match switched {
-            Ok(Ok(old)) => {
-                reachable!("a replica moved to another directory");
-                tracing::info!(partition = %partition.id(), topic = %partition.topic(), to = %disk.root(), "replica moved to another log directory");
-                self.write_recovery_points(to).await;
-                if let Some(kind) = kept_as {
-                    old.abandon();
-                    self.quarantine(from, &final_name, kind);
-                } else {
-                    self.delete_log(from, &old);
-                }
-                Ok(())
-            }
-            Ok(Err(copy)) => {
-                self.delete_log(to, &copy);
-                Err(MoveError::Changed)
-            }
+        let copy = match open_renamed_copy(&disk, &final_name, view).await {
+            Ok(copy) => copy,
             Err(error) => {
                 self.quarantine(to, &final_name, StrayKind::Leftover);
-                Err(error.into())
+                return Err(error.into());
             }
         };
-        replaced_logs.fetch_sub(1, Ordering::AcqRel);
-        result
+        let kept_as = partition.lock().ok().and_then(|replica| replica.move_source()?.kept_as);
+        let replaced_logs = &self.directories[from].replaced_logs;
+        replaced_logs.fetch_add(1, Ordering::AcqRel);
+        let old = match partition.replace_log(copy, to, view, &held) {
+            Ok(old) => old,
+            Err(copy) => {
+                replaced_logs.fetch_sub(1, Ordering::AcqRel);
+                self.delete_log(to, &copy);
+                return Err(MoveError::Changed);
+            }
+        };
+        reachable!("a replica moved to another directory");
+        tracing::info!(partition = %partition.id(), topic = %partition.topic(), to = %disk.root(), "replica moved to another log directory");
+
+        // If the target hangs here, this task ends, and the old log keeps its name for good.
+        self.checkpoint_moved_logs(to).await;
+        // The replica does not need the source any more, so it waits only briefly for one that hangs.
+        let renaming = self.clone().rename_old_log(from, old, kept_as);
+        self.directories[from].disk.isolate(STALL_WAIT_MAX, renaming).await;
+        drop(held);
+        Ok(())
+    }
+
+    /// Checkpoints the logs that have moved to a log directory until now. A checkpoint visits all its replicas, and the
+    /// producers of each move are waiting, so one serves all moves that have swapped before it.
+    pub(super) async fn checkpoint_moved_logs(&self, number: usize) {
+        let swapped_at = time::now();
+        let mut checkpointed_at = self.directories[number].moves_checkpointed_at.lock().await;
+        if *checkpointed_at > Some(swapped_at) {
+            return;
+        }
+        let began_at = time::now();
+        self.write_recovery_points(number).await;
+        *checkpointed_at = Some(began_at);
+    }
+
+    /// Durably renames the log that a move has replaced: for deletion, or as a stray of the kind `kept_as`.
+    async fn rename_old_log(self: Arc<Self>, number: usize, old: Log, kept_as: Option<StrayKind>) {
+        if let Some(kind) = kept_as {
+            old.abandon();
+            self.quarantine(number, old.directory(), kind);
+        } else {
+            self.delete_log(number, &old);
+        }
+
+        let directory = &self.directories[number];
+        match directory.disk.sync_directory("").await {
+            Ok(()) => {
+                directory.replaced_logs.fetch_sub(1, Ordering::AcqRel);
+            }
+            Err(error) => tracing::warn!(%error, "failed to sync log directory: a power loss may restore a moved log"),
+        }
     }
 
     /// Restarts the moves and repairs that a shutdown or crash interrupted, for the replicas that this broker still hosts.
@@ -472,4 +501,12 @@ impl ReplicaManager {
             });
         }
     }
+}
+
+/// Makes the new name of a complete copy durable, and opens the copy.
+async fn open_renamed_copy(disk: &Disk, name: &str, origin: &MoveSource) -> Result<Log, LogError> {
+    disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
+    // This log directory has not checkpointed the log start offset, so the log keeps all its segments.
+    let start_state = (RecoveryMode::Clean, Offset::ZERO);
+    Log::open_from(disk, name, origin.config.clone(), start_state, wall_now()).await
 }

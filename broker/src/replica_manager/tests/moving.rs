@@ -1,7 +1,8 @@
 //! Tests of replica movement between log directories under concurrent writes.
 
 use super::*;
-use crate::partition::context::DirAssignment;
+use crate::partition::{STALL_WAIT_MAX, context::DirAssignment};
+use runtime::task;
 use storage::LogConfig;
 
 /// Returns a broker with two log directories and a leader replica in the first.
@@ -62,6 +63,7 @@ fn move_keeps_all_records_under_concurrent_writes() {
         let written = write_until_moved(&mut fixture, &partition).await;
         assert!(written > 0, "appends succeed during the move");
         assert_eq!(record_count(&partition), 50 + written);
+        partition.wait_for_swap().await;
         append(&partition);
         settle().await;
         assert!(fixture.partitions().future_replicas(1).is_empty());
@@ -113,28 +115,98 @@ fn move_leaves_one_complete_log_after_power_loss_at_any_point() {
     }
 }
 
+/// Starts a move to the second log directory, and waits until the copy there has the name of a log.
+async fn move_until_renamed(fixture: &mut Fixture, partition: &Arc<Partition>) {
+    fixture.partitions().start_move(partition.clone(), 1);
+    while !fixture.partitions().directories[1].disk.exists(&partition.directory_name()) {
+        publish_assignments(fixture);
+        time::sleep(Duration::from_micros(10)).await;
+    }
+}
+
 #[test]
-fn old_log_gets_no_clean_shutdown_when_target_hangs_after_swap() {
+fn old_log_lacks_no_record_and_gets_no_clean_shutdown_when_target_hangs_after_swap() {
     run(|| async {
         let (mut fixture, partition) = two_directories().await;
         append(&partition);
+        move_until_renamed(&mut fixture, &partition).await;
         // The move stops at the target's checkpoints, which it writes between the swap and the old log's deletion.
         let partitions = fixture.partitions().clone();
-        partitions.start_move(partition.clone(), 1);
-        while !partitions.directories[1].disk.exists(&partition.directory_name()) {
-            publish_assignments(&mut fixture);
-            time::sleep(Duration::from_micros(10)).await;
-        }
         let _hang = partitions.directories[1].checkpoints.lock().await;
         settle().await;
         assert_eq!(partition.directory(), 1);
-        append(&partition);
+        assert!(try_append(&partition).is_err(), "the old log would lack this record");
 
         partitions.close_directory(0, Some(BrokerEpoch(7))).await;
         // The operator turns the machine off, and removes the disk that hangs.
         fixture.disk.power_loss();
         fixture.other_disks.clear();
-        assert_eq!(fixture.start().await, None, "the old log lacks a record");
+        assert_eq!(fixture.start().await, None);
+    });
+}
+
+#[test]
+fn appends_resume_after_swap_when_source_hangs() {
+    run(|| async {
+        let (mut fixture, partition) = two_directories().await;
+        move_until_renamed(&mut fixture, &partition).await;
+        while partition.directory() == 0 {
+            time::sleep(Duration::from_micros(10)).await;
+        }
+        fixture.disk.set_faults(simulated::DiskFaults { hung: true, ..Default::default() });
+        let source = fixture.partitions().directories[0].disk.clone();
+        task::spawn("monitor", async move { source.monitor(Duration::from_secs(30), || ()).await });
+        settle().await;
+        assert!(try_append(&partition).is_err(), "the old log still has its name after a power loss");
+        time::sleep(STALL_WAIT_MAX).await;
+        append(&partition);
+    });
+}
+
+#[test]
+fn copy_loses_its_name_when_its_rename_cannot_be_synced() {
+    run(|| async {
+        let (mut fixture, partition) = two_directories().await;
+        move_until_renamed(&mut fixture, &partition).await;
+        fixture.other_disks[0].set_faults(simulated::DiskFaults { sync_error: 1000, ..Default::default() });
+        settle().await;
+        assert_eq!(partition.directory(), 0);
+        append(&partition);
+        let target = &fixture.partitions().directories[1];
+        assert!(target.has_failed());
+        assert!(!target.disk.exists(&partition.directory_name()), "a start without the source would serve the copy");
+    });
+}
+
+#[test]
+fn checkpoint_serves_the_moves_that_have_swapped_before_it_began() {
+    run(|| async {
+        let (fixture, _partition) = two_directories().await;
+        let partitions = fixture.partitions().clone();
+        let checkpoint = || {
+            let partitions = partitions.clone();
+            task::spawn("move", async move { partitions.checkpoint_moved_logs(1).await })
+        };
+        let target = &partitions.directories[1];
+        let slow_checkpoint = target.checkpoints.lock().await;
+        let first = checkpoint();
+        settle().await;
+        let later = [checkpoint(), checkpoint(), checkpoint()];
+        settle().await;
+        drop(slow_checkpoint);
+        first.await.unwrap();
+        let first_ended_at = time::now();
+
+        // The second checkpoint begins at once, and no third one follows.
+        let slow_checkpoint = target.checkpoints.lock().await;
+        settle().await;
+        assert!(later.iter().all(|it| !it.is_finished()), "the first checkpoint may lack their logs");
+        drop(slow_checkpoint);
+        for task in later {
+            task.await.unwrap();
+        }
+        let began_at = target.moves_checkpointed_at.lock().await.expect("there was a checkpoint");
+        assert!(began_at < first_ended_at + Duration::from_millis(500));
     });
 }
 
