@@ -188,25 +188,23 @@ fn checkpoint_serves_the_moves_that_have_swapped_before_it_began() {
             task::spawn("move", async move { partitions.checkpoint_moved_logs(1).await })
         };
         let target = &partitions.directories[1];
-        let slow_checkpoint = target.checkpoints.lock().await;
-        let first = checkpoint();
+        // Another move has its turn, and no further checkpoint can be written.
+        let mut turn = target.moves_checkpointed_at.lock().await;
+        let files = target.checkpoints.lock().await;
+        let earlier = checkpoint();
         settle().await;
-        let later = [checkpoint(), checkpoint(), checkpoint()];
+        let began_at = time::now();
+        let later = checkpoint();
         settle().await;
-        drop(slow_checkpoint);
-        first.await.unwrap();
-        let first_ended_at = time::now();
+        *turn = Some(began_at);
+        drop(turn);
 
-        // The second checkpoint begins at once, and no third one follows.
-        let slow_checkpoint = target.checkpoints.lock().await;
         settle().await;
-        assert!(later.iter().all(|it| !it.is_finished()), "the first checkpoint may lack their logs");
-        drop(slow_checkpoint);
-        for task in later {
-            task.await.unwrap();
-        }
-        let began_at = target.moves_checkpointed_at.lock().await.expect("there was a checkpoint");
-        assert!(began_at < first_ended_at + Duration::from_millis(500));
+        assert!(earlier.is_finished(), "it needs no checkpoint of its own");
+        assert!(!later.is_finished(), "that checkpoint may lack its log");
+        drop(files);
+        later.await.unwrap();
+        assert!(*target.moves_checkpointed_at.lock().await > Some(began_at));
     });
 }
 
