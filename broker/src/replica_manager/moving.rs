@@ -17,7 +17,7 @@
 //! [`crate::partition::replica::moving`], not this module, decides whether an append is allowed.
 //!
 //! A crash during the swap leaves one complete log, or two identical ones. If the next start finds two logs, it keeps
-//! the one that contains the other (`broker/src/replica_manager/loading.rs`). Appends resume only when the old log is
+//! the one that contains the other (`broker/src/replica_manager/loading.rs`). Appends wait until the old log is
 //! renamed, because a start without the target would otherwise serve a log that lacks them. A shutdown before that is
 //! not clean: nothing has synced the old log.
 
@@ -445,9 +445,9 @@ impl ReplicaManager {
 
         // If the target hangs here, this task ends, and the old log keeps its name for good.
         self.checkpoint_moved_logs(to).await;
-        // The replica does not need the source any more, so it waits only briefly for one that hangs.
-        let renaming = self.clone().rename_old_log(from, old, kept_as);
-        self.directories[from].disk.isolate(STALL_WAIT_MAX, renaming).await;
+        // The replica does not need the source any more, so it waits only briefly for a slow one. The task goes on.
+        let renaming = task::spawn("log-deletion", self.clone().rename_old_log(from, old, kept_as));
+        let _ = time::timeout(STALL_WAIT_MAX, renaming).await;
         drop(held);
         Ok(())
     }

@@ -146,20 +146,23 @@ fn old_log_lacks_no_record_and_gets_no_clean_shutdown_when_target_hangs_after_sw
 }
 
 #[test]
-fn appends_resume_after_swap_when_source_hangs() {
+fn appends_resume_after_swap_when_source_is_slow() {
     run(|| async {
         let (mut fixture, partition) = two_directories().await;
         move_until_renamed(&mut fixture, &partition).await;
         while partition.directory() == 0 {
             time::sleep(Duration::from_micros(10)).await;
         }
-        fixture.disk.set_faults(simulated::DiskFaults { hung: true, ..Default::default() });
-        let source = fixture.partitions().directories[0].disk.clone();
-        task::spawn("monitor", async move { source.monitor(Duration::from_secs(30), || ()).await });
+        fixture.disk.set_faults(simulated::DiskFaults { stalled_sync: true, ..Default::default() });
         settle().await;
         assert!(try_append(&partition).is_err(), "the old log still has its name after a power loss");
         time::sleep(STALL_WAIT_MAX).await;
         append(&partition);
+
+        fixture.disk.set_faults(simulated::DiskFaults::default());
+        settle().await;
+        fixture.partitions().shutdown(Some(BrokerEpoch(7))).await;
+        assert_eq!(fixture.start().await, Some(BrokerEpoch(7)), "the old log was renamed in the end");
     });
 }
 
