@@ -393,6 +393,11 @@ impl Cluster {
         None
     }
 
+    /// Returns the connection to `broker` for `purpose` if it is open, and starts none.
+    pub(crate) fn existing_connection(&self, broker: BrokerId, purpose: ConnectionPurpose) -> Option<Connection> {
+        self.handle.shared.state.lock().pool.get(broker, purpose)
+    }
+
     /// Returns how long the latest attempt to connect to `broker` took, if it failed and the next cannot have ended yet.
     pub(crate) fn failed_connect_time(&self, broker: BrokerId) -> Option<Duration> {
         let attempt = self.handle.shared.state.lock().failed_connects.get(&broker)?.clone();

@@ -72,6 +72,14 @@ impl<C: Clone> ConnectionPool<C> {
         Self { slots: SortedMap::new(), backoff, attempts: 0 }
     }
 
+    /// Returns the connection to `broker` for `purpose` if it is open.
+    pub(super) fn get(&self, broker: BrokerId, purpose: ConnectionPurpose) -> Option<C> {
+        match &self.slots.get(&(broker, purpose))?.state {
+            State::Open { connection, .. } => Some(connection.clone()),
+            State::Opening(_) | State::Idle => None,
+        }
+    }
+
     /// Returns the connection to `broker` for `purpose`, or starts an attempt if none is pending. Discards the slot if
     /// `endpoint` changed.
     pub(super) fn find(

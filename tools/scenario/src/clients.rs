@@ -382,6 +382,7 @@ impl ClientOptions {
             heartbeat_interval: self.time("heartbeat.interval.ms"),
             assignors: self.assignors().iter().map(|assignor| assignor.model).collect(),
             revokes_without_commit: self.has(Behaviour::RevokesWithoutCommit),
+            disconnects_from_coordinator: self.has(Behaviour::DisconnectsFromCoordinator),
         }
     }
 

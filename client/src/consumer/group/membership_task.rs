@@ -212,7 +212,20 @@ async fn send<R: Request>(
     let connection =
         shared.cluster.connection(broker, ConnectionPurpose::Group, shared.options.request_timeout).await?;
     let result = connection.call_or_close(request, timeout.after).await;
-    result.inspect_err(|error| report_failed_request::<R>(broker, timeout.setting, error))
+    result.inspect_err(|error| {
+        report_failed_request::<R>(broker, timeout.setting, error);
+        // Commits have another connection here, and the same one in Java.
+        if disconnects_from_coordinator(shared)
+            && let Some(of_commits) = shared.cluster.existing_connection(broker, ConnectionPurpose::General)
+        {
+            error.close_on_timeout(&of_commits);
+        }
+    })
+}
+
+fn disconnects_from_coordinator(shared: &Shared) -> bool {
+    let options = shared.options.group.as_ref().expect("the consumer has a group");
+    matches!(&options.protocol, GroupProtocol::Classic(classic) if classic.disconnects_from_coordinator)
 }
 
 fn rebalance_timeout(shared: &Shared) -> ResponseTimeout {

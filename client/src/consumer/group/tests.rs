@@ -252,6 +252,27 @@ fn member_keeps_assignment_after_coordinator_failover() {
 }
 
 #[test]
+fn commit_to_silent_coordinator_is_retried_when_heartbeat_times_out() {
+    run_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let protocol = ClassicProtocol {
+            session_timeout: Duration::from_secs(6),
+            heartbeat_interval: Duration::from_secs(1),
+            ..ClassicProtocol::default()
+        };
+        let options = GroupOptions { protocol: GroupProtocol::Classic(protocol), ..options(Assignor::Range) };
+        let (one, _) = member(&cluster, options);
+        poll_until(&[&one], |_| owned(&one) == 1).await;
+        append(&cluster, 0, 1);
+        poll_until(&[&one], |read| !read.is_empty()).await;
+
+        cluster.inject(api::HEARTBEAT, [RequestFault::Delay(10 * LONG)]);
+        cluster.inject(api::OFFSET_COMMIT, [RequestFault::Delay(10 * LONG)]);
+        one.commit(LONG).await.expect("the first attempt ends before the request timeout of 30 s");
+    });
+}
+
+#[test]
 fn evicted_member_loses_partitions_and_rejoins() {
     run_simulated(|| async {
         let cluster = FakeCluster::start(1, 2).await;

@@ -81,6 +81,9 @@ pub struct ClassicProtocol {
     /// Whether auto-commit skips the partitions that a cooperative rebalance takes away, as Java's consumer does
     /// (`ConsumerCoordinator.onJoinComplete`). Their next owner then repeats what was processed during the rebalance.
     pub revokes_without_commit: bool,
+    /// Whether a heartbeat that times out also fails a commit that waits for the same coordinator, as in Java's consumer
+    /// (`AbstractCoordinator.markCoordinatorUnknown`). Otherwise the commit waits for the request timeout.
+    pub disconnects_from_coordinator: bool,
 }
 
 /// The configuration of the consumer protocol (KIP-848). The coordinator sets the heartbeat interval and the session
@@ -119,6 +122,7 @@ impl Default for ClassicProtocol {
             heartbeat_interval: Duration::from_secs(3),
             assignors: vec![Assignor::Range, Assignor::CooperativeSticky],
             revokes_without_commit: false,
+            disconnects_from_coordinator: true,
         }
     }
 }

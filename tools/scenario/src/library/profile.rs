@@ -129,6 +129,8 @@ pub(crate) enum Behaviour {
     CommitsInBackground,
     /// Auto-commit skips the partitions that a cooperative rebalance takes away.
     RevokesWithoutCommit,
+    /// A classic member stops waiting for a commit when its coordinator has not responded to a heartbeat.
+    DisconnectsFromCoordinator,
     /// The library has control after each record, so the poll interval applies to one, and a rebalance can start.
     DeliversSingleRecords,
     /// Each partition has a handler of its own.
