@@ -330,15 +330,12 @@ impl ReplicaManager {
                 continue;
             }
             reachable!("checkpoint entry of an earlier topic was removed");
-            let mut next = Checkpoint::default();
             // Remove all entries of the earlier topic at once: one write per partition would be quadratic.
             let of_topic = self.replicas_in(dir_index).into_iter().filter(|other| **other.topic() == *topic);
             let kept: SortedSet<_> =
                 of_topic.map(|other| other.id().partition).filter(|index| *index != partition).collect();
-            let others = current.iter().filter(|(other_topic, index, _)| *other_topic != topic || kept.contains(index));
-            for (other_topic, index, _) in others {
-                next.copy_from(current, other_topic, index);
-            }
+            let mut next = current.clone();
+            next.retain(|other_topic, index| other_topic != topic || kept.contains(&index));
             replace(directory, (current, unopened), next, name).await?;
         }
         if current.topic_ids.contains_key(&Log::directory_name(topic, partition)) {

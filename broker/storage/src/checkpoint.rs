@@ -68,6 +68,12 @@ impl Checkpoint {
         }
     }
 
+    /// Removes in memory all that this checkpoint has of the partitions for which `is_kept` returns false.
+    pub fn retain(&mut self, is_kept: impl Fn(&str, PartitionIndex) -> bool) {
+        self.offsets.retain(|(topic, partition), _| is_kept(topic, *partition));
+        self.offloaded_starts.retain(|(topic, partition), _| is_kept(topic, *partition));
+    }
+
     /// Iterates over the entries, ordered by topic and partition.
     pub fn iter(&self) -> impl Iterator<Item = (&str, PartitionIndex, Offset)> {
         self.offsets.iter().map(|((topic, partition), offset)| (topic.as_str(), *partition, *offset))
