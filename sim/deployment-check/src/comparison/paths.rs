@@ -6,6 +6,7 @@
 
 mod acls;
 mod classes;
+mod conflicts;
 #[cfg(test)]
 mod tests;
 

@@ -1,6 +1,6 @@
 //! Pure. Looks up what accounts for a changed path. The table is `classes.toml`.
 
-use super::{DeclarationPair, Treatment};
+use super::{DeclarationPair, Treatment, conflicts};
 use crate::{
     model::{DeclaredValue, Property, PropertyOwner, path},
     plan::Layout,
@@ -113,7 +113,7 @@ fn is_newer(before: &str, after: &str) -> bool {
     !numbers(before).is_empty() && numbers(after) > numbers(before)
 }
 
-fn items(list: &str) -> impl Iterator<Item = &str> {
+pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split([',', ';', ' ']).filter(|item| !item.is_empty())
 }
 
@@ -134,25 +134,7 @@ pub(super) fn treatment(pair: DeclarationPair<'_>, own: &str, layout: &Layout) -
     // No rule or run has the value of an unknown variable.
     let is_unknown = after.is_some_and(|after| unresolved(&after.text).is_some());
     let is_unseen = treatment == Treatment::Judged && is_unknown;
-    let is_exception = advertises_unknown_listener(pair, own) || skips_step_of_upgrade(pair, own);
-    if is_unseen || is_exception { Treatment::Unjudged } else { treatment }
-}
-
-/// The brokers that still run the old version do not understand the new protocol, and there is no way back.
-fn skips_step_of_upgrade(pair: DeclarationPair<'_>, own: &str) -> bool {
-    let is_edited = |path: &str| matches!(pair.values_at(path), [Some(old), Some(new)] if old.text != new.text);
-    own.ends_with("inter.broker.protocol.version") && ["spec/kafka/version", "version"].into_iter().any(is_edited)
-}
-
-/// A broker does not start with such an address.
-fn advertises_unknown_listener(pair: DeclarationPair<'_>, own: &str) -> bool {
-    let Some(table) = own.strip_suffix("advertised.listeners") else { return false };
-    let names_at = |path: &str| {
-        let list = &pair.values_at(path)[1]?.text;
-        Some(Vec::from_iter(items(list).filter_map(|listener| listener.split(':').next())))
-    };
-    let both = names_at(own).zip(names_at(&format!("{table}listeners")));
-    both.is_some_and(|(advertised, bound)| advertised.iter().any(|name| !bound.contains(name)))
+    if is_unseen || conflicts::exists(pair, own, layout) { Treatment::Unjudged } else { treatment }
 }
 
 impl Class {

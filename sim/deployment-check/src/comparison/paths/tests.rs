@@ -142,6 +142,11 @@ fn strimzi_asks_about_access_and_storage_but_not_about_metrics_or_capacity() {
             (config, &before_config("authorization: { type: simple }"), "Kafka/shop:spec.kafka.authorization.type"),
             (config, &before_config("metricsConfig: { type: strimziMetricsReporter }"), ""),
             (config, "      - { name: outside, port: 9094, type: nodeport, tls: true }\n    config:\n", ""),
+            (
+                config,
+                "      - { name: outside, port: 9093, type: nodeport, tls: true }\n    config:\n",
+                "Kafka/shop:spec.kafka.listeners.outside.port",
+            ),
             ("{ type: tls }", "{ type: scram-sha-512 }", "Kafka/shop:spec.kafka.listeners.apps.authentication.type"),
             ("threads: 16", "threads: 32", ""),
             ("threads: 16", "threads: 1", "Kafka/shop:spec.kafka.config.num.io.threads"),
@@ -276,6 +281,56 @@ fn capacity_is_harmless_only_if_enough_is_known_to_remain() {
     let heap = |size: &str| COMPOSE.replace("  KAFKA_HEAP_OPTS: ", &format!("  KAFKA_HEAP_OPTS: -Xmx{size} #"));
     let count = |size| asked(&[("compose.yaml", &heap("4G"))], &[("compose.yaml", &heap(size))]).len();
     assert_eq!([count("3072m"), count("16M")], [0, 1]);
+}
+
+#[test]
+fn heap_is_harmless_only_if_it_leaves_room_below_the_memory_limit() {
+    let pool = STRIMZI.replace("  resources: {", "  jvmOptions: { -Xmx: 5g }\n  resources: { limits: { memory: 8Gi },");
+    assert_asks(
+        "k.yaml",
+        STRIMZI,
+        &[("  resources: {", "  jvmOptions: { -Xmx: 16g }\n  resources: { limits: { memory: 32Gi },", "")],
+    );
+    let ids = |from: &str, to: &str| asked_ids(&[("k.yaml", &pool)], &[("k.yaml", &pool.replace(from, to))]);
+    assert_eq!(ids("5g", "6g"), "");
+    assert_eq!(ids("5g", "8g"), "KafkaNodePool/data:spec.jvmOptions.-Xmx");
+    assert_eq!(ids("{ memory: 8Gi }", "{ memory: 4Gi }"), "KafkaNodePool/data:spec.resources.limits.memory");
+
+    let limited = |size: &str| format!("  west:\n    mem_limit: {size}\n");
+    assert_asks(
+        "compose.yaml",
+        COMPOSE,
+        &[("  west:\n", &limited("3gb"), ""), ("  west:\n", &limited("2gb"), "node/west:mem_limit")],
+    );
+}
+
+#[test]
+fn size_and_age_of_segments_are_harmless_unless_they_are_tiny() {
+    let with = |config: &str| format!("replicas: 3, config: {{ {config} }} }}");
+    assert_asks(
+        "k.yaml",
+        STRIMZI,
+        &[
+            ("replicas: 3 }", &with("segment.ms: 60000, segment.bytes: 1048576"), ""),
+            ("replicas: 3 }", &with("segment.ms: 1"), "KafkaTopic/orders:spec.config.segment.ms"),
+            ("replicas: 3 }", &with("segment.ms: 59999"), "KafkaTopic/orders:spec.config.segment.ms"),
+            ("replicas: 3 }", &with("segment.index.bytes: 12"), "KafkaTopic/orders:spec.config.segment.index.bytes"),
+            ("num.io.threads: 16", "log.segment.bytes: 1024", "Kafka/shop:spec.kafka.config.log.segment.bytes"),
+        ],
+    );
+}
+
+#[test]
+fn new_application_is_open_question_if_it_has_the_group_of_another() {
+    let application =
+        |name: &str, group: &str| format!("spring.application.name={name}\nspring.kafka.consumer.group-id={group}");
+    let billing = application("billing", "billing");
+    let old = [("k.yaml", STRIMZI), ("billing/application.properties", &billing)];
+    let count = |group: &str| {
+        let shipping = application("shipping", group);
+        asked(&old, &[old[0], old[1], ("shipping/application.properties", &shipping)]).len()
+    };
+    assert_eq!([count("shipping"), count("billing")], [0, 1]);
 }
 
 #[test]
