@@ -159,7 +159,7 @@ impl ReplicaManager {
         }
     }
 
-    async fn refresh_cleaner_offsets(&self, dir_index: usize) {
+    pub(super) async fn refresh_cleaner_offsets(&self, dir_index: usize) {
         let entry = Replica::first_dirty_offset;
         if self.is_outdated(dir_index, Job::CleanerOffsets, |all| &all.first_dirty_offsets, entry).await {
             self.checkpoint_cleaner_offsets(dir_index).await;

@@ -1,9 +1,12 @@
 //! Log compaction: every `log.cleaner.backoff.ms`, the cleaner compacts the logs that are due, one at a time and
-//! dirtiest first (`LogCleaner`).
+//! dirtiest first (`LogCleaner`). Kafka ranks all logs and writes its checkpoint again for each one that it compacts.
+//! Here, small logs that are due together share both.
 //!
-//! The log decides which records to remove. The first dirty offset is written to `cleaner-offset-checkpoint` only after
-//! the cleaned segments are durable. A log that changes during compaction is retried in the next round. A damaged log
-//! waits for its repair. After any other error it is marked uncleanable, as in Kafka, until the broker restarts.
+//! The log decides which records to remove. Its first dirty offset advances only after the cleaned segments are durable,
+//! and `broker/src/replica_manager/checkpoints.rs` then writes it to `cleaner-offset-checkpoint`.
+//!
+//! A log that changes during compaction is retried in the next round. A damaged log waits for its repair. After any
+//! other error it is marked uncleanable, as in Kafka, until the broker restarts.
 //! A log that is blocked by a transaction without a marker is skipped for the rest of the round, and one that is
 //! moving to another log directory until it has moved.
 
@@ -17,9 +20,13 @@ use protocol::ids::{MonotonicMillis, TopicPartition};
 use runtime::disk::{DiskWork, Stalled};
 use runtime::sync::{LockGuard, Shutdown};
 use runtime::time;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use storage::{CleanError, CleanerConfig, LogCompaction, LogError};
+
+/// How long the cleaner follows one ranking of the logs. A dirtier log that becomes due meanwhile waits for the next.
+const RANKING_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The status of the log cleaner, for metrics (`LogCleaner`, `LogCleanerManager`).
 #[derive(Clone, Debug, Default)]
@@ -74,49 +81,80 @@ impl ReplicaManager {
     /// Compacts the logs that are due, dirtiest first, until none is left or a compaction fails.
     pub async fn compact_due_logs(self: &Arc<Self>) {
         let mut skipped = SortedSet::new();
-        while let Some(partition) = self.dirtiest(&skipped) {
-            let tp = partition.id();
-            let directory = partition.directory();
-            let this = self.clone();
-            let compacted = partition.clone();
-            let compaction = Box::pin(async move { this.compact(&compacted).await });
-            let Some(result) = partition.disk().isolate(Duration::MAX, compaction).await else { return };
-            match result {
-                Ok(()) => {}
-                Err(error @ CleanError::Blocked(_)) => {
-                    tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction skipped");
-                    skipped.insert(tp);
-                }
-                Err(CleanError::Changed) => {
-                    tracing::debug!(partition = %tp, topic = %partition.topic(), "log compaction aborted: log changed");
+        loop {
+            let ranking = self.rank_due_logs(&skipped);
+            let ranked_at = time::now();
+            if ranking.is_empty() {
+                return;
+            }
+            for tp in ranking {
+                if self.compact_if_due(tp, &mut skipped).await.is_break() {
                     return;
                 }
-                // The log has moved, or the disk has no room for the cleaned segment. The next round retries.
-                Err(CleanError::Log(error)) if partition.directory() != directory || error.is_disk_full() => {
-                    tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction postponed");
-                    return;
-                }
-                // The replica rebuilds its log or the index, and a later round retries.
-                Err(CleanError::Log(error))
-                    if error.is_corruption() || matches!(error, LogError::CorruptTransactionIndex { .. }) =>
-                {
-                    partition.on_compaction_failure(&error);
-                    skipped.insert(tp);
-                }
-                Err(error) => {
-                    tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction failed; marking partition uncleanable");
-                    if let CleanError::Log(error) = &error {
-                        partition.on_compaction_failure(error);
-                    }
-                    self.cleaner.lock().uncleanable.insert(tp, Arc::downgrade(&partition));
-                    return;
+                if ranked_at.elapsed() >= RANKING_AGE_MAX {
+                    break;
                 }
             }
         }
     }
 
-    /// Returns the dirtiest log that is due and not skipped, and drops the uncleanable marks of logs that are gone.
-    fn dirtiest(&self, skipped: &SortedSet<TopicPartition>) -> Option<Arc<Partition>> {
+    /// Compacts a log that was due when it was ranked. Adds it to `skipped` if it must wait for the next round, and
+    /// breaks if all logs must.
+    async fn compact_if_due(
+        self: &Arc<Self>,
+        tp: TopicPartition,
+        skipped: &mut SortedSet<TopicPartition>,
+    ) -> ControlFlow<()> {
+        let is_due = |partition: &Arc<Partition>| {
+            partition.lock_unless_stalled().is_ok_and(|replica| replica.due_compaction().is_some())
+        };
+        let Some(partition) = self.get(tp).filter(is_due) else { return ControlFlow::Continue(()) };
+
+        let directory = partition.directory();
+        let this = self.clone();
+        let compacted = partition.clone();
+        let compaction = Box::pin(async move { this.compact(&compacted).await });
+        let Some(result) = partition.disk().isolate(Duration::MAX, compaction).await else {
+            return ControlFlow::Break(());
+        };
+        match result {
+            Ok(()) => ControlFlow::Continue(()),
+            Err(error @ CleanError::Blocked(_)) => {
+                tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction skipped");
+                skipped.insert(tp);
+                ControlFlow::Continue(())
+            }
+            Err(CleanError::Changed) => {
+                tracing::debug!(partition = %tp, topic = %partition.topic(), "log compaction aborted: log changed");
+                ControlFlow::Break(())
+            }
+            // The log has moved, or the disk has no room for the cleaned segment. The next round retries.
+            Err(CleanError::Log(error)) if partition.directory() != directory || error.is_disk_full() => {
+                tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction postponed");
+                ControlFlow::Break(())
+            }
+            // The replica rebuilds its log or the index, and a later round retries.
+            Err(CleanError::Log(error))
+                if error.is_corruption() || matches!(error, LogError::CorruptTransactionIndex { .. }) =>
+            {
+                partition.on_compaction_failure(&error);
+                skipped.insert(tp);
+                ControlFlow::Continue(())
+            }
+            Err(error) => {
+                tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction failed; marking partition uncleanable");
+                if let CleanError::Log(error) = &error {
+                    partition.on_compaction_failure(error);
+                }
+                self.cleaner.lock().uncleanable.insert(tp, Arc::downgrade(&partition));
+                ControlFlow::Break(())
+            }
+        }
+    }
+
+    /// Returns the logs that are due and not skipped, dirtiest first, and drops the uncleanable marks of logs that are
+    /// gone. It visits every compacted log.
+    fn rank_due_logs(&self, skipped: &SortedSet<TopicPartition>) -> Vec<TopicPartition> {
         let mut status = self.cleaner();
         status.uncleanable.retain(|_, known| known.strong_count() > 0);
         let mut due = Vec::new();
@@ -131,22 +169,22 @@ impl ReplicaManager {
             // Time alone can make a compacted log due.
             partition.changes().schedule(Job::Compaction);
             if let Some(cleanable) = cleanable {
-                due.push((cleanable.dirty_ratio(), partition));
+                due.push((cleanable.dirty_ratio(), partition.id()));
             }
         }
 
         status.max_dirty_ratio = due.iter().map(|(ratio, _)| *ratio).fold(0.0, f64::max);
-        due.retain(|(_, partition)| !skipped.contains(&partition.id()));
-        let dirtiest = due.into_iter().max_by(|(one, _), (other, _)| one.total_cmp(other));
         status.checked_at = Some(monotonic_now());
         *self.cleaner.lock() = status;
-        dirtiest.map(|(_, partition)| partition)
+
+        due.retain(|(_, tp)| !skipped.contains(tp));
+        due.sort_by(|(one, _), (other, _)| one.total_cmp(other));
+        due.into_iter().rev().map(|(_, tp)| tp).collect()
     }
 
     async fn compact(&self, partition: &Arc<Partition>) -> Result<(), CleanError> {
         let config = self.cleaner_config();
         let compaction = lock(partition)?.begin_compaction(config).ok_or(CleanError::Changed)?;
-        let dir_index = partition.directory();
         let (mut compaction, prepared) = on_disk_thread(partition, compaction, LogCompaction::prepare).await?;
         prepared?;
         if compaction.end() <= compaction.cleanable().first_dirty {
@@ -168,7 +206,6 @@ impl ReplicaManager {
         let durable = lock(partition)?.end_compaction(&compaction)?;
         durable.await?;
         lock(partition)?.mark_compacted(&compaction)?;
-        self.checkpoint_cleaner_offsets(dir_index).await;
         let from = compaction.cleanable().first_dirty;
         let to = compaction.end();
         let topic = partition.topic();

@@ -20,17 +20,23 @@ async fn compacted(directories: u64) -> (Fixture, Arc<Partition>) {
     fixture.other_disks = (2..=directories).map(simulated::SimDisk::new).collect();
     fixture.start().await;
     fixture.register();
-    fixture.publish(&[
-        set("cleanup.policy", "compact"),
-        set("internal.segment.bytes", "400"),
-        set("min.cleanable.dirty.ratio", "0.1"),
-    ]);
-    fixture.create_topic(1, 1);
-    let partition = fixture.await_leader(1).await;
+    let partition = create_compacted(&mut fixture, 1, "orders").await;
     for at in 0..60 {
         append_keyed(&partition, at % 4);
     }
     (fixture, partition)
+}
+
+/// Creates an empty compacted topic with small segments, and returns its partition once this broker leads it.
+async fn create_compacted(fixture: &mut Fixture, topic: u128, topic_name: &str) -> Arc<Partition> {
+    for (name, value) in
+        [("cleanup.policy", "compact"), ("internal.segment.bytes", "400"), ("min.cleanable.dirty.ratio", "0.1")]
+    {
+        let resource = ConfigResource::Topic(topic_name.to_owned());
+        fixture.publish(&[Record::Config { resource, name: name.to_owned(), value: Some(value.to_owned()) }]);
+    }
+    fixture.create_named(topic, topic_name, 1);
+    fixture.await_leader(topic).await
 }
 
 fn keyed_batch(key: u8, value: Option<&[u8]>) -> Vec<u8> {
@@ -60,12 +66,15 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
         let (mut fixture, partition) = compacted(1).await;
         let before = partition.status();
         assert!(partition.locked().due_compaction().is_some());
+        // The first round of this job visits every replica, and later ones only those that have changed.
+        fixture.partitions().refresh_cleaner_offsets(0).await;
         fixture.partitions().compact_due_logs().await;
         let after = partition.status();
         assert!(after.size * 3 < before.size, "{} of {}", after.size, before.size);
         assert_eq!((after.log_start_offset, after.log_end_offset), (before.log_start_offset, before.log_end_offset));
         assert!(partition.locked().due_compaction().is_none());
         let first_dirty = partition.locked().first_dirty_offset().unwrap();
+        fixture.partitions().refresh_cleaner_offsets(0).await;
         assert_eq!(cleaner_checkpoint(&fixture), Some(first_dirty));
         assert!(pending_deletions(&fixture) > 0);
         time::sleep(Duration::from_secs(61)).await;
@@ -92,6 +101,84 @@ fn cleaner_compacts_log_and_checkpoints_first_dirty_offset() {
     });
 }
 
+/// Returns a broker with `count` logs that are due for compaction.
+async fn due_together(count: u128) -> (Fixture, Vec<Arc<Partition>>) {
+    let mut fixture = Fixture::registered().await;
+    let mut logs = Vec::new();
+    for topic in 1..=count {
+        let partition = create_compacted(&mut fixture, topic, &format!("t{topic}")).await;
+        (0..12).for_each(|_| append_keyed(&partition, 0));
+        assert!(partition.locked().due_compaction().is_some());
+        logs.push(partition);
+    }
+    (fixture, logs)
+}
+
+fn start_round(fixture: &Fixture) -> task::JoinHandle<()> {
+    let partitions = fixture.partitions().clone();
+    task::spawn("log-cleaner", async move { partitions.compact_due_logs().await })
+}
+
+fn is_compacted(partition: &Partition) -> bool {
+    partition.locked().first_dirty_offset().is_some()
+}
+
+#[test]
+fn small_logs_that_are_due_together_share_one_ranking_and_write_no_checkpoint() {
+    run(|| async {
+        let (fixture, logs) = due_together(20).await;
+        let round = start_round(&fixture);
+        let mut rankings = SortedSet::new();
+        while !round.is_finished() {
+            rankings.extend(fixture.partitions().cleaner().checked_at);
+            time::sleep(Duration::from_micros(100)).await;
+        }
+        assert!(logs.iter().all(|partition| is_compacted(partition)));
+        assert_eq!(rankings.len(), 1, "each ranking visits all logs");
+        assert_eq!(fixture.disk.written("cleaner-offset-checkpoint"), None, "so does each checkpoint");
+    });
+}
+
+#[test]
+fn cleaner_ranks_logs_again_after_slow_compaction() {
+    run(|| async {
+        let (mut fixture, logs) = due_together(3).await;
+        let dirtier = create_compacted(&mut fixture, 4, "t4").await;
+        fixture.partitions().compact_due_logs().await;
+        for partition in &logs {
+            (0..12).for_each(|_| append_keyed(partition, 0));
+        }
+
+        fixture.disk.set_faults(simulated::DiskFaults { stalled_sync: true, ..Default::default() });
+        let round = start_round(&fixture);
+        time::sleep(Duration::from_secs(1)).await;
+        (0..12).for_each(|_| append_keyed(&dirtier, 0));
+        fixture.disk.set_faults(simulated::DiskFaults::default());
+        while !is_compacted(&dirtier) {
+            time::sleep(Duration::from_micros(100)).await;
+        }
+        let waiting = logs.iter().filter(|partition| partition.locked().due_compaction().is_some());
+        assert_eq!(waiting.count(), 2, "only the slow one was compacted before the dirtier one");
+        round.await.unwrap();
+    });
+}
+
+#[test]
+fn round_goes_on_when_ranked_logs_are_no_longer_compacted() {
+    run(|| async {
+        let (mut fixture, logs) = due_together(3).await;
+        let round = start_round(&fixture);
+        while fixture.partitions().cleaner().checked_at.is_none() {
+            time::sleep(Duration::from_micros(10)).await;
+        }
+        let resource = ConfigResource::Topic("t2".to_owned());
+        fixture.publish(&[Record::Config { resource, name: "cleanup.policy".to_owned(), value: None }]);
+        round.await.unwrap();
+        let compacted: Vec<_> = logs.iter().map(|partition| is_compacted(partition)).collect();
+        assert_eq!(compacted, [true, false, true]);
+    });
+}
+
 fn append_aborted_transaction(partition: &Arc<Partition>) {
     let producer = ProducerIdAndEpoch { id: ProducerId(7), epoch: ProducerEpoch(0) };
     let version = TransactionVersion::V0;
@@ -112,14 +199,7 @@ fn append_aborted_transaction(partition: &Arc<Partition>) {
 fn log_with_lost_marker_does_not_block_compaction_of_less_dirty_log() {
     run(|| async {
         let (mut fixture, blocked) = compacted(1).await;
-        for (name, value) in
-            [("cleanup.policy", "compact"), ("internal.segment.bytes", "400"), ("min.cleanable.dirty.ratio", "0.1")]
-        {
-            let resource = ConfigResource::Topic("other".to_owned());
-            fixture.publish(&[Record::Config { resource, name: name.to_owned(), value: Some(value.to_owned()) }]);
-        }
-        fixture.create_named(2, "other", 1);
-        let other = fixture.await_leader(2).await;
+        let other = create_compacted(&mut fixture, 2, "other").await;
         (0..60).for_each(|key| append_keyed(&other, key));
         fixture.partitions().compact_due_logs().await;
         (0..30).for_each(|key| append_keyed(&other, key));
