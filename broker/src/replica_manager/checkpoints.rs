@@ -377,6 +377,7 @@ impl ReplicaManager {
         self.write_metadata_checkpoint(dir_index).await;
         self.write_high_watermarks(dir_index).await;
         self.write_recovery_points(dir_index).await;
+        self.await_replaced_logs(dir_index).await;
         let stored = directory.checkpoints.lock().await;
         is_clean &= !directory.has_failed() && !stored.is_any_unmarked;
         is_clean &= !directory.has_stale_checkpoint.load(Ordering::Acquire);

@@ -18,8 +18,8 @@
 //!
 //! A crash during the swap leaves one complete log, or two identical ones. If the next start finds two logs, it keeps
 //! the one that contains the other (`broker/src/replica_manager/loading.rs`). Appends wait until the old log is
-//! renamed, because a start without the target would otherwise serve a log that lacks them. A shutdown before that is
-//! not clean: nothing has synced the old log.
+//! renamed, because a start without the target would otherwise serve a log that lacks them. A shutdown waits for that
+//! too, and is not clean without it: nothing has synced the old log.
 
 mod copying;
 mod plan;
@@ -480,6 +480,14 @@ impl ReplicaManager {
                 directory.replaced_logs.fetch_sub(1, Ordering::AcqRel);
             }
             Err(error) => tracing::warn!(%error, "failed to sync log directory: a power loss may restore a moved log"),
+        }
+    }
+
+    /// Waits until the logs that moves have replaced in a log directory are renamed, but not for a disk that hangs.
+    pub(super) async fn await_replaced_logs(&self, number: usize) {
+        let deadline = time::now() + STALL_WAIT_MAX;
+        while self.directories[number].replaced_logs.load(Ordering::Acquire) > 0 && time::now() < deadline {
+            time::sleep(POLL_INTERVAL).await;
         }
     }
 

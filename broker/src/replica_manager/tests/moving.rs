@@ -146,6 +146,30 @@ fn old_log_lacks_no_record_and_gets_no_clean_shutdown_when_target_hangs_after_sw
 }
 
 #[test]
+fn shutdown_during_swap_is_clean_when_old_log_is_renamed_soon() {
+    run(|| async {
+        let (mut fixture, partition) = two_directories().await;
+        append(&partition);
+        move_until_renamed(&mut fixture, &partition).await;
+        let partitions = fixture.partitions().clone();
+        let slow_checkpoint = partitions.directories[1].moves_checkpointed_at.lock().await;
+        settle().await;
+        assert_eq!(partition.directory(), 1);
+
+        let stopping = partitions.clone();
+        let shutdown = task::spawn("shutdown", async move { stopping.shutdown(Some(BrokerEpoch(7))).await });
+        time::sleep(STALL_WAIT_MAX / 2).await;
+        drop(slow_checkpoint);
+        shutdown.await.unwrap();
+        drop(partitions);
+        assert_eq!(fixture.start().await, Some(BrokerEpoch(7)));
+        let replicas = fixture.partitions().replicas.lock();
+        assert_eq!(replicas.unclaimed[&tp(1)].directory(), 1);
+        assert_eq!(record_count(&replicas.unclaimed[&tp(1)]), 1);
+    });
+}
+
+#[test]
 fn appends_resume_after_swap_when_source_is_slow() {
     run(|| async {
         let (mut fixture, partition) = two_directories().await;
