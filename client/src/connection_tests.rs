@@ -127,6 +127,19 @@ fn timeout_closes_connection_only_when_no_earlier_request_is_awaited() {
 }
 
 #[test]
+fn timeout_closes_connection_behind_reauthentication() {
+    run_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let connection = connect(&cluster).await;
+        cluster.inject(api::SASL_HANDSHAKE, [RequestFault::Delay(SOON * 10)]);
+        let handshake = protocol::messages::SaslHandshakeRequest::default();
+        let _renewal = connection.submit(1, &handshake, SOON * 20).expect("open");
+        connection.call_or_close(&metadata(), SOON).await.expect_err("the response is late");
+        assert!(connection.is_closed());
+    });
+}
+
+#[test]
 fn admin_request_outlasts_timeout_of_abandoned_request() {
     run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;

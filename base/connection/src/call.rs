@@ -4,7 +4,8 @@
 //! request must not fail a commit that waits for replication. The timeout of the earlier request then decides.
 
 use crate::{ClientError, Connection, is_admin_request};
-use protocol::{api::ApiKey, messages::Request};
+use protocol::api::{self, ApiKey};
+use protocol::messages::Request;
 use std::time::Duration;
 
 impl Connection {
@@ -37,10 +38,15 @@ impl Connection {
         result
     }
 
-    /// Returns whether a caller still waits for a request that was submitted before this one. An admin request does not
-    /// count: it outlasts the timeout of another anyway, and new requests should not queue behind it.
+    /// Returns whether a caller still waits for a request that was submitted before this one, and whose timeout decides.
     fn has_earlier_request(&self, correlation_id: i32) -> bool {
         let state = self.handle.shared.state.lock();
-        state.waiting.range(..correlation_id).any(|(_, (key, _))| !is_admin_request(ApiKey(*key)))
+        state.waiting.range(..correlation_id).any(|(_, (key, _))| decides_by_its_timeout(ApiKey(*key)))
     }
+}
+
+/// An admin request outlasts the timeout of another anyway, and new requests should not queue behind it. A
+/// reauthentication has minutes, because it relies on the timeouts of the other requests.
+fn decides_by_its_timeout(key: ApiKey) -> bool {
+    !is_admin_request(key) && key != api::SASL_HANDSHAKE && key != api::SASL_AUTHENTICATE
 }

@@ -82,7 +82,8 @@ pub struct ClassicProtocol {
     /// (`ConsumerCoordinator.onJoinComplete`). Their next owner then repeats what was processed during the rebalance.
     pub revokes_without_commit: bool,
     /// Whether a heartbeat that times out also fails a commit that waits for the same coordinator, as in Java's consumer
-    /// (`AbstractCoordinator.markCoordinatorUnknown`). Otherwise the commit waits for the request timeout.
+    /// (`AbstractCoordinator.markCoordinatorUnknown`). Otherwise the commit waits for the request timeout. It closes their
+    /// connection, so a transactional producer or an admin client of the same [`crate::Cluster`] retries its requests too.
     pub disconnects_from_coordinator: bool,
 }
 
