@@ -10,7 +10,8 @@ use super::{
 };
 use crate::event::{ClientEvent, TransactionAction};
 use client::{
-    Consumer, ConsumerError, ConsumerOptions, ConsumerRecord, GroupOptions, OffsetAndMetadata, PartitionName,
+    Consumer, ConsumerError, ConsumerOptions, ConsumerRecord, GroupOptions, GroupProtocol, OffsetAndMetadata,
+    PartitionName,
     consumer::{IsolationLevel, OffsetResetStrategy},
 };
 use collections::SortedMap;
@@ -66,8 +67,14 @@ struct PipelineMember {
 impl PipelineMember {
     /// Joins the group, processes records, and leaves again. Returns whether the group has processed all input.
     async fn run(&mut self, stopping: &Shutdown) -> bool {
+        let mut group = GroupOptions { auto_commit_interval: None, ..self.options.group.clone() };
+        // The producer commits the offsets, and shares the consumer's connections only here. Java's is a client of its
+        // own, which waits for its request timeout whatever the consumer has noticed.
+        if let GroupProtocol::Classic(classic) = &mut group.protocol {
+            classic.disconnects_from_coordinator = false;
+        }
         let options = ConsumerOptions {
-            group: Some(GroupOptions { auto_commit_interval: None, ..self.options.group.clone() }),
+            group: Some(group),
             isolation_level: IsolationLevel::ReadCommitted,
             auto_offset_reset: Some(OffsetResetStrategy::Earliest),
             max_poll_records: self.options.records_max,
