@@ -8,7 +8,7 @@ use crate::partition::Partition;
 use protocol::ids::TopicPartition;
 use runtime::disk::Stalled;
 use runtime::sync::{Shutdown, mpsc};
-use runtime::{task, time};
+use runtime::{mutant, task, time};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +31,16 @@ impl ReplicaManager {
         }
     }
 
+    #[mutant(
+        "repair-waits-for-full-isr",
+        Some(replica.state().is_leader()) => self
+            .context
+            .image
+            .get()
+            .partition(tp)
+            .is_some_and(|state| state.isr.len() == state.replicas.len())
+            .then(|| replica.state().is_leader())
+    )]
     async fn repair(self: Arc<Self>, partition: Arc<Partition>) {
         let tp = partition.id();
         let mut peers = Peers::default();

@@ -255,9 +255,9 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 2000,
     },
     Mutant {
-        name: "damage-is-not-repaired",
+        name: "repair-waits-for-full-isr",
         source: "protocol-aware recovery (FAST 2018)",
-        about: "a replica that detects a corrupt batch neither repairs its log nor hands over its leadership",
+        about: "a replica with a corrupt batch repairs its log or hands over its leadership only while all replicas are in sync",
         expected: &["progress_under_minority_fault", "damage_is_repaired", "settles"],
         seeds_max: 2000,
     },

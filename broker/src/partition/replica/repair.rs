@@ -57,7 +57,6 @@ impl Replica {
     }
 
     /// Has the whole log verified, and rebuilt if it is damaged.
-    #[mutant("damage-is-not-repaired", self.activity.begin_repair() => false)]
     pub fn request_repair(&mut self) {
         if self.activity.begin_repair() {
             self.start_repair();
