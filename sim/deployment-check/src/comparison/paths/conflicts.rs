@@ -1,26 +1,32 @@
 //! Pure. Finds the changes that are harmless by themselves, but conflict with another value. Each is an open question.
 
 use super::{DeclarationPair, classes::items};
-use crate::{model::ClientRole, plan::Layout, readers::quantity};
+use crate::{
+    model::{Declaration, kind},
+    readers::{quantity, unresolved},
+};
 use collections::SortedSet;
 
-/// The path of a JVM's largest heap, and beside it that of its container's memory limit.
-const HEAPS_AND_LIMITS: [(&str, &str); 3] = [
-    ("jvmOptions/-Xmx", "resources/limits/memory"),
-    ("environment/KAFKA_HEAP_OPTS", "deploy/resources/limits/memory"),
-    ("environment/KAFKA_HEAP_OPTS", "mem_limit"),
-];
+/// The paths of the settings that [`JvmMemory`] reads, below the path of their container.
+const MEMORY_PATHS: [&str; 6] = [INITIAL_HEAP, LARGEST_HEAP, POD_LIMIT, HEAP_OPTIONS, SERVICE_LIMIT, DEPLOY_LIMIT];
+const INITIAL_HEAP: &str = "jvmOptions/-Xms";
+const LARGEST_HEAP: &str = "jvmOptions/-Xmx";
+const POD_LIMIT: &str = "resources/limits/memory";
+const HEAP_OPTIONS: &str = "environment/KAFKA_HEAP_OPTS";
+const SERVICE_LIMIT: &str = "mem_limit";
+const DEPLOY_LIMIT: &str = "deploy/resources/limits/memory";
 
 /// The share of a container's memory that a heap can have. The JVM also needs memory outside its heap.
 const HEAP_SHARE_MAX: f64 = 0.9;
 
-/// Returns whether the new value at a path conflicts with another.
-pub(super) fn exists(pair: DeclarationPair<'_>, own: &str, layout: &Layout) -> bool {
+/// Returns whether the new value at a path conflicts with another. `all` are the declarations after the change.
+pub(super) fn exists(pair: DeclarationPair<'_>, own: &str, all: &[Declaration]) -> bool {
     skips_step_of_upgrade(pair, own)
         || advertises_unknown_listener(pair, own)
         || takes_port_of_other_listener(pair, own)
-        || heap_fills_memory_limit(pair, own)
-        || joins_group_of_other_application(pair, own, layout)
+        || binds_port_twice(pair, own)
+        || heap_does_not_fit(pair, own, all)
+        || joins_group_of_other_application(pair, own, all)
 }
 
 /// The brokers that still run the old version do not understand the new protocol, and there is no way back.
@@ -50,31 +56,93 @@ fn takes_port_of_other_listener(pair: DeclarationPair<'_>, own: &str) -> bool {
     pair.latest().values.iter().any(|(path, other)| path != own && is_port(path) && other.text == port.text)
 }
 
-/// The kernel kills the process once its heap has grown.
-fn heap_fills_memory_limit(pair: DeclarationPair<'_>, own: &str) -> bool {
-    let bytes_at = |path: String| {
-        let text = &pair.values_at(&path)[1]?.text;
-        let size = text.split(' ').find_map(|option| option.strip_prefix("-Xmx")).unwrap_or(text);
-        // Compose also takes `2gb`.
-        quantity(size.trim_end_matches(['b', 'B']))
-    };
-    HEAPS_AND_LIMITS.into_iter().any(|(heap_path, limit_path)| {
-        let Some(parent) = own.strip_suffix(heap_path).or(own.strip_suffix(limit_path)) else { return false };
-        let heap = bytes_at(format!("{parent}{heap_path}"));
-        let limit = bytes_at(format!("{parent}{limit_path}"));
-        heap.zip(limit).is_some_and(|(heap, limit)| heap > HEAP_SHARE_MAX * limit)
-    })
-}
-
-/// The two applications then share the partitions of a topic that both read, and each misses records.
-fn joins_group_of_other_application(pair: DeclarationPair<'_>, own: &str, layout: &Layout) -> bool {
-    let [None, Some(added)] = pair.values_at(own) else { return false };
-    if added.property.as_ref().is_none_or(|property| property.key != "group.id") {
+/// A broker does not start with such listeners.
+fn binds_port_twice(pair: DeclarationPair<'_>, own: &str) -> bool {
+    let Some(list) = pair.values_at(own)[1] else { return false };
+    if list.property.as_ref().is_none_or(|property| property.key != "listeners") {
         return false;
     }
 
-    let consumers = layout.deployment.clients.iter().filter(|client| client.role == ClientRole::Consumer);
-    let members = consumers.filter(|consumer| consumer.group_id() == Some(&added.text));
-    let applications = SortedSet::from_iter(members.map(|member| member.name.without_profiles()));
-    applications.len() > 1
+    let ports = Vec::from_iter(items(&list.text).filter_map(|listener| listener.rsplit(':').next()));
+    SortedSet::from_iter(&ports).len() < ports.len()
+}
+
+/// The JVM then does not start, or the kernel kills it once its heap has grown.
+fn heap_does_not_fit(pair: DeclarationPair<'_>, own: &str, all: &[Declaration]) -> bool {
+    let Some(changed) = pair.new else { return false };
+    let parents = MEMORY_PATHS.into_iter().filter_map(|path| own.strip_suffix(path));
+    let Some(parent) = parents.min_by_key(|parent| parent.len()) else { return false };
+
+    let cluster = all.iter().find(|declaration| declaration.kind == "Kafka");
+    let mut containers = vec![(changed, parent)];
+    if changed.kind == "Kafka" && parent == "spec/kafka/" {
+        let pools = all.iter().filter(|declaration| declaration.kind == "KafkaNodePool");
+        containers.extend(pools.map(|pool| (pool, "spec/")));
+    }
+    containers.into_iter().any(|(declaration, parent)| !JvmMemory::of(declaration, parent, cluster).fits())
+}
+
+/// The memory settings of a JVM in a container, in bytes.
+struct JvmMemory {
+    initial_heap: Option<f64>,
+    largest_heap: Option<f64>,
+    limit: Option<f64>,
+}
+
+impl JvmMemory {
+    /// Reads the settings below the path `parent`. A node pool inherits those of its cluster.
+    fn of(declaration: &Declaration, parent: &str, cluster: Option<&Declaration>) -> Self {
+        let defaults = cluster.filter(|_| declaration.kind == "KafkaNodePool");
+        let text = |path: &str| {
+            let inherited = || defaults?.values.get(&format!("spec/kafka/{path}"));
+            let value = declaration.values.get(&format!("{parent}{path}")).or_else(inherited)?;
+            Some(value.text.as_str())
+        };
+        let option = |name: &str| text(HEAP_OPTIONS)?.split(' ').find_map(|option| option.strip_prefix(name));
+        let service_limit = text(SERVICE_LIMIT).or(text(DEPLOY_LIMIT)).and_then(binary_size);
+        Self {
+            initial_heap: text(INITIAL_HEAP).or(option("-Xms")).and_then(binary_size),
+            largest_heap: text(LARGEST_HEAP).or(option("-Xmx")).and_then(binary_size),
+            limit: service_limit.or(text(POD_LIMIT).and_then(quantity)),
+        }
+    }
+
+    fn fits(&self) -> bool {
+        let Some(heap) = self.largest_heap.or(self.initial_heap) else { return true };
+        let starts = self.initial_heap.is_none_or(|initial| initial <= heap);
+        starts && self.limit.is_none_or(|limit| heap <= HEAP_SHARE_MAX * limit)
+    }
+}
+
+/// Parses a size of the JVM or of Compose, such as `2g` or `2gb`, whose units are powers of 1024.
+fn binary_size(text: &str) -> Option<f64> {
+    quantity(&format!("{}i", text.trim_end_matches(['b', 'B'])))
+}
+
+/// The two applications then share the partitions of a topic that both read, and each misses records. The group of
+/// Kafka Streams is its `application.id`.
+fn joins_group_of_other_application(pair: DeclarationPair<'_>, own: &str, all: &[Declaration]) -> bool {
+    let is_group = |path: &str| {
+        let letters = path.to_ascii_lowercase().replace(['.', '_', '-'], "");
+        letters.ends_with("groupid") || letters.ends_with("applicationid")
+    };
+    let [None, Some(group)] = pair.values_at(own) else { return false };
+    if !is_group(own) || group.text.is_empty() || unresolved(&group.text).is_some() {
+        return false;
+    }
+
+    let others = all.iter().filter(|other| !is_same_application(pair.latest(), other));
+    others.flat_map(|other| &other.values).any(|(path, value)| value.text == group.text && is_group(path))
+}
+
+/// The profiles of a Spring application are files of one directory, and the overlays of a workload have one name.
+fn is_same_application(one: &Declaration, other: &Declaration) -> bool {
+    let [one_directory, other_directory] =
+        [one, other].map(|declaration| declaration.origin.file.strip_suffix(declaration.file_name()));
+    match one.kind.as_str() {
+        own_kind if own_kind != other.kind => false,
+        kind::SPRING => one_directory == other_directory,
+        kind::CLIENT => one.origin.file == other.origin.file && one.name == other.name,
+        _ => one.name == other.name,
+    }
 }

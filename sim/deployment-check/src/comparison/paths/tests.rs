@@ -127,6 +127,8 @@ fn compose_asks_about_what_takes_its_data_or_its_start_from_a_node() {
             ("west: {} }", "west: {}, unused: { name: other } }", ""),
             ("\nservices:", "\nname: other\nservices:", "node/east:project"),
             ("APPS://west:9092", "APPS://west:9092,OUT://a:1", "node/west:properties.advertised.listeners"),
+            ("QUORUM://:9093", "QUORUM://:9093,OUT://:9092", "node/east:properties.listeners"),
+            ("-Xmx2g", "-Xms8G -Xmx2g", "node/east:environment.KAFKA_HEAP_OPTS"),
         ],
     );
 }
@@ -145,6 +147,11 @@ fn strimzi_asks_about_access_and_storage_but_not_about_metrics_or_capacity() {
             (
                 config,
                 "      - { name: outside, port: 9093, type: nodeport, tls: true }\n    config:\n",
+                "Kafka/shop:spec.kafka.listeners.outside.port",
+            ),
+            (
+                config,
+                "      - { name: outside, port: 9091, type: nodeport, tls: true }\n    config:\n",
                 "Kafka/shop:spec.kafka.listeners.outside.port",
             ),
             ("{ type: tls }", "{ type: scram-sha-512 }", "Kafka/shop:spec.kafka.listeners.apps.authentication.type"),
@@ -293,7 +300,15 @@ fn heap_is_harmless_only_if_it_leaves_room_below_the_memory_limit() {
     );
     let ids = |from: &str, to: &str| asked_ids(&[("k.yaml", &pool)], &[("k.yaml", &pool.replace(from, to))]);
     assert_eq!(ids("5g", "6g"), "");
-    assert_eq!(ids("5g", "8g"), "KafkaNodePool/data:spec.jvmOptions.-Xmx");
+    assert_eq!(ids("5g", "7400m"), "KafkaNodePool/data:spec.jvmOptions.-Xmx");
+    assert_eq!(ids("5g", "5g, -Xms: 6g"), "KafkaNodePool/data:spec.jvmOptions.-Xms");
+    assert_eq!(ids("{ memory: 8Gi }", "{ memory: 4Gi }"), "KafkaNodePool/data:spec.resources.limits.memory");
+
+    let inherited = pool.replace("  jvmOptions: { -Xmx: 5g }\n", "");
+    let inherited = inherited.replace("    config:\n", "    jvmOptions: { -Xmx: 5g }\n    config:\n");
+    let ids = |from: &str, to: &str| asked_ids(&[("k.yaml", &inherited)], &[("k.yaml", &inherited.replace(from, to))]);
+    assert_eq!(ids("5g", "7g"), "");
+    assert_eq!(ids("5g", "8g"), "Kafka/shop:spec.kafka.jvmOptions.-Xmx");
     assert_eq!(ids("{ memory: 8Gi }", "{ memory: 4Gi }"), "KafkaNodePool/data:spec.resources.limits.memory");
 
     let limited = |size: &str| format!("  west:\n    mem_limit: {size}\n");
@@ -329,6 +344,18 @@ fn new_application_is_open_question_if_it_has_the_group_of_another() {
     let count = |group: &str| {
         let shipping = application("shipping", group);
         asked(&old, &[old[0], old[1], ("shipping/application.properties", &shipping)]).len()
+    };
+    assert_eq!([count("shipping"), count("billing")], [0, 1]);
+    assert_eq!(asked_ids(&old, &[old[0], old[1], ("billing/application-prod.properties", &billing)]), "");
+    let streams = ("ledger/application.properties", "spring.kafka.streams.replication-factor=1");
+    assert_eq!(asked(&old, &[old[0], old[1], streams]).len(), 1);
+
+    let count = |group: &str| {
+        let workload = format!(
+            "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{ name: shipping }}\n\
+             spec:\n  containers: [{{ name: a, env: [{{ name: KAFKA_GROUP_ID, value: {group} }}] }}]"
+        );
+        asked(&old, &[old[0], old[1], ("shipping.yaml", &workload)]).len()
     };
     assert_eq!([count("shipping"), count("billing")], [0, 1]);
 }
