@@ -152,7 +152,8 @@ pub(super) fn of_file(file: &InputFile, templates: &[&InputFile]) -> Vec<Declara
     let mut templates = templates.to_vec();
     templates.retain(|template| name.contains("values") && is_below(template, file));
 
-    let concerns_kafka = is_about_kafka(&file.text) || has_name_of_kafka(file) || refusal::declares_topics(file);
+    let names_kafka = is_about_kafka(&file.text) || has_name_of_kafka(file);
+    let concerns_kafka = names_kafka || file.text.contains("bootstrap.servers") || refusal::declares_topics(file);
     // A comparison must know every workload, to tell a new application from one that gets its first variable.
     let has_workload = file.text.contains("containers:");
     if !concerns_kafka && !has_workload && templates.is_empty() {

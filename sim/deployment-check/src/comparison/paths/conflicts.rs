@@ -123,7 +123,7 @@ fn binary_size(text: &str) -> Option<f64> {
 /// Kafka Streams is its `application.id`.
 fn joins_group_of_other_application(pair: DeclarationPair<'_>, own: &str, all: &[Declaration]) -> bool {
     let is_group = |path: &str| {
-        let letters = path.to_ascii_lowercase().replace(['.', '_', '-'], "");
+        let letters = path.to_ascii_lowercase().replace(['.', '_', '-', '/'], "");
         letters.ends_with("groupid") || letters.ends_with("applicationid")
     };
     let [None, Some(group)] = pair.values_at(own) else { return false };

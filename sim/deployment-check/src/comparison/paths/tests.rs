@@ -232,6 +232,8 @@ fn file_that_no_reader_takes_is_open_question_where_it_concerns_kafka() {
         values,
         &[("replicas: 1", "replicas: 2", ""), ("t: 3", "t: 1", "values.yaml:kafka.replicaCount")],
     );
+    let streams = "bootstrap.servers=broker:9092\napplication.id=totals";
+    assert_asks("streams.properties", streams, &[("totals", "sums", "streams.properties:application.id")]);
     let script = "# Rights\nkafka-acls --add --topic a";
     assert_asks("acls.sh", script, &[("Rights", "All rights", ""), ("--add", "--remove", "acls.sh")]);
     assert_asks("up.sh", "docker compose up kafka", &[("up", "up -d", "")]);
@@ -347,6 +349,8 @@ fn new_application_is_open_question_if_it_has_the_group_of_another() {
     };
     assert_eq!([count("shipping"), count("billing")], [0, 1]);
     assert_eq!(asked_ids(&old, &[old[0], old[1], ("billing/application-prod.properties", &billing)]), "");
+    let copy = ("ledger/application.properties", "spring.kafka.consumer.properties.group.id=billing");
+    assert_eq!(asked(&old, &[old[0], old[1], copy]).len(), 1);
     let streams = ("ledger/application.properties", "spring.kafka.streams.replication-factor=1");
     assert_eq!(asked(&old, &[old[0], old[1], streams]).len(), 1);
 
