@@ -128,7 +128,9 @@ impl GroupOperation<'_> {
         self.start_timer(Timer::Session(member.clone()), session_ms);
 
         let revocation = Timer::Revocation(member.clone());
-        let revoking = value.filter(|_| classic.is_none() && group.is_in(member, MemberState::UnrevokedPartitions));
+        // A static member that leaves temporarily has given up its partitions, although its record keeps that state.
+        let is_revoking = group.is_in(member, MemberState::UnrevokedPartitions) && !group.has_left(member);
+        let revoking = value.filter(|_| classic.is_none() && is_revoking);
         if revoking.is_none() || group.assignments.get(member) != self.before.consumer.assignments.get(member) {
             self.live.timers.cancel(&revocation);
         }

@@ -107,6 +107,19 @@ fn heartbeats_do_not_extend_a_revocation() {
 }
 
 #[test]
+fn static_member_that_has_left_during_a_revocation_has_only_its_session_after_a_load() {
+    let left = || {
+        let mut current = assignment("a", -2, &[0], &[]);
+        if let Record::CurrentAssignment { value: Some(value), .. } = &mut current {
+            value.state = MemberState::UnrevokedPartitions;
+        }
+        consumer_with(current)
+    };
+    assert_eq!(removes(left().wait(45), RemovalReason::SessionExpired), Ok(()));
+    assert_violation(removes(left().wait(5), RemovalReason::RevocationTimedOut), "which is not due");
+}
+
+#[test]
 fn postponement_restarts_sessions_but_needs_a_cause() {
     let postponed = |fixture: Fixture| {
         let announced =
