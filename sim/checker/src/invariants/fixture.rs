@@ -38,8 +38,8 @@ pub mod tiers;
 mod transactions;
 
 pub use exchanges::{
-    classic_heartbeat, classic_join, classic_sync, consumer_join, epoch_end, fetch, init_producer_id, list_groups,
-    list_offsets, messages, offset_fetch, topic_metadata, unknown_member,
+    Messages, classic_heartbeat, classic_join, classic_sync, consumer_join, epoch_end, fetch, init_producer_id,
+    list_groups, list_offsets, messages, offset_fetch, topic_metadata, unknown_member,
 };
 pub use history::transactions::script::{Script, named_partition, orders_name, tag};
 pub use records::timed_batch;

@@ -25,6 +25,8 @@ pub struct RunSetup {
     pub node_properties: SortedMap<BrokerId, Properties>,
     /// Whether the clients write so much that requests may queue behind their records.
     pub has_heavy_load: bool,
+    /// The number of log directories of each broker.
+    pub log_directories: usize,
     /// Whether a disk can fill without a fault.
     pub has_limited_disks: bool,
     /// How much longer than with short timeouts a client may have to wait for a failover.
@@ -50,6 +52,7 @@ impl RunSetup {
         let cluster = &scenario.cluster;
         self.untagged_topics = Some(scenario.untagged_topics());
         self.has_heavy_load = scenario.workloads.iter().any(|load| load.is_heavy());
+        self.log_directories = cluster.log_directories as usize;
         self.has_limited_disks = cluster.disk_size.is_some();
         self.timestamp_spread =
             scenario.produce_workloads().map(|load| load.timestamp_spread.0).max().unwrap_or_default();

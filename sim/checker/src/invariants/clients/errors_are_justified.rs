@@ -113,10 +113,12 @@ mod tests {
     use groups::record::Record;
     use metadata::config::Properties;
     use protocol::messages::{
-        GroupId, JoinGroupRequest, JoinGroupResponse, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest,
-        SyncGroupResponse,
+        GroupId, JoinGroupRequest, JoinGroupResponse, OffsetFetchRequest, OffsetFetchResponse, ShareFetchRequest,
+        ShareFetchResponse, SyncGroupRequest, SyncGroupResponse,
+        share_fetch_request::{FetchPartition, FetchTopic},
+        share_fetch_response::{PartitionData, ShareFetchableTopicResponse},
     };
-    use protocol::topic_name::OFFSETS_TOPIC;
+    use protocol::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
     use protocol::{
         error_code::ErrorCode,
         ids::{BrokerId, Offset},
@@ -223,6 +225,31 @@ mod tests {
         };
         assert_eq!(replaced().exchange(1, too_few()).verdict, Ok(()));
         assert_violation(replaced().exchange(3, too_few()).verdict, "got NOT_ENOUGH_REPLICAS_AFTER_APPEND");
+    }
+
+    #[test]
+    fn check_allows_unknown_share_partition_only_from_former_share_coordinator() {
+        let unknown = || {
+            let id = orders().topic_id.0;
+            let topic = FetchTopic::default().with_topic_id(id).with_partitions(vec![FetchPartition::default()]);
+            let request = ShareFetchRequest::default().with_group_id(Some(GroupId("workers".into())));
+            let request = request.with_member_id(Some("a".into())).with_topics(vec![topic]);
+            let partition = PartitionData::default().with_error_code(ErrorCode::UnknownTopicOrPartition.code());
+            let topic = ShareFetchableTopicResponse::default().with_topic_id(id).with_partitions(vec![partition]);
+            messages(1, &request, Some(ShareFetchResponse::default().with_responses(vec![topic])))
+        };
+        let coordinating = || {
+            let fixture = Fixture::new(INVARIANT).coordinator(SHARE_STATE_TOPIC).lead(1, 0, 0);
+            let next = fixture.ledger.metadata.image.offset();
+            fixture.replica(1, ReplicaEvent::MetadataImage { next, digest: 0 })
+        };
+        assert_violation(coordinating().wait(5).exchange(1, unknown()).verdict, "got UNKNOWN_TOPIC_OR_PARTITION");
+
+        let mut election = elected(2, None);
+        if let metadata::record::Record::PartitionChange { topic_id, .. } = &mut election {
+            *topic_id = coordinating().ledger.metadata.image.topic_by_name(SHARE_STATE_TOPIC).unwrap().id;
+        }
+        assert_eq!(coordinating().record(election).wait(5).exchange(1, unknown()).verdict, Ok(()));
     }
 
     #[test]

@@ -62,7 +62,7 @@ impl Check for HungDirectoriesFail {
                 let nodes = impairs.hosts();
                 let directories_max = match kind.effects().disk {
                     DiskEffect::Hung => Some(0),
-                    DiskEffect::DirectoryHung => Some(1),
+                    DiskEffect::DirectoryHung => Some(ledger.setup.log_directories.saturating_sub(1)),
                     _ => None,
                 };
                 self.faults.insert(*id, ActiveFault { nodes, directories_max });
@@ -97,20 +97,26 @@ mod tests {
 
     #[test]
     fn check_fails_when_hung_directory_stays_registered() {
-        let verdict = |count: u128, seconds| {
+        let verdict = |configured, registered: u128, seconds| {
             let mut registration = register(3);
             if let Record::RegisterBroker { directories, .. } = &mut registration {
-                directories.extend((1..=count).map(|id| DirectoryId(uuid::Uuid::from_u128(id << 64))));
+                directories.extend((1..=registered).map(|id| DirectoryId(uuid::Uuid::from_u128(id << 64))));
             }
             let kind = FaultKind::DirectoryHang;
             let impairs = crate::event::Impairment::Nodes(vec![3]);
-            let fixture = Fixture::new(INVARIANT).cluster().record(registration);
+            let mut fixture = Fixture::new(INVARIANT).cluster().record(registration);
+            fixture.ledger.setup.log_directories = configured;
             let fixture = fixture.observe(2, AnyEvent::Controller(&ControllerEvent::Voting));
             let fixture = fixture.observe(1, AnyEvent::Controller(&activated(1)));
             let fixture = fixture.inject(ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs });
             fixture.wait(seconds).exchange(1, fetch(orders().topic_id)).verdict
         };
-        assert_violation(verdict(2, 300), "still has a log directory that has hung");
-        assert_eq!([verdict(2, 1), verdict(1, 300)], [Ok(()), Ok(())]);
+        assert_violation(verdict(2, 2, 300), "still has a log directory that has hung");
+        assert_eq!(verdict(2, 2, 1), Ok(()));
+        assert_eq!(verdict(2, 1, 300), Ok(()));
+
+        // Only one directory hangs, however many there are.
+        assert_violation(verdict(3, 3, 300), "still has a log directory that has hung");
+        assert_eq!(verdict(3, 2, 300), Ok(()));
     }
 }

@@ -102,6 +102,7 @@ impl<'a> ErrorResponse<'a> {
                 self.served().is_none() && !exchange.is(&LISTINGS) && ledger.health.all_undisturbed_since() >= from
             }
             Cause::ShareStateUnavailable => exchange.is(&SHARE_STATE_APIS) && self.may_lack_share_coordinator(),
+            Cause::FormerShareCoordinator => exchange.is(&[api::SHARE_FETCH]) && self.is_former_share_coordinator(),
             Cause::ShareStateReplaced => self.is_share_state_replaced(),
             Cause::ShareStateNotLoaded => exchange.is(&[api::SHARE_ACKNOWLEDGE]) && self.may_lack_share_state(),
             Cause::NoSuchTopic => self.lacks_topic(),
@@ -216,6 +217,19 @@ impl<'a> ErrorResponse<'a> {
         let broker = self.exchange.broker;
         let leads = |image: &Image| image.partition(tp).is_some_and(|state| state.leader == Some(broker));
         self.oldest_image().is_some_and(leads) && !leads(&self.ledger.metadata.image)
+    }
+
+    /// The broker may have got that role after its oldest image.
+    fn is_former_share_coordinator(&self) -> bool {
+        let metadata = &self.ledger.metadata;
+        let Some(topic) = metadata.image.topic_by_name(SHARE_STATE_TOPIC) else { return false };
+        let oldest = self.oldest_image().map_or(MetadataOffset(0), Image::offset);
+        let broker = self.exchange.broker;
+        topic.partitions().any(|(partition, current)| {
+            let tp = TopicPartition { topic_id: topic.id, partition };
+            let leads = |image: &Image| image.partition(tp).is_some_and(|state| state.leader == Some(broker));
+            current.leader != Some(broker) && metadata.images_back_to(oldest).any(leads)
+        })
     }
 
     fn may_not_reach_coordinator(&self) -> bool {

@@ -29,6 +29,8 @@ pub(super) enum Cause {
     CoordinatorUnreachable,
     /// The request needs a share coordinator or another leader, of which one may have been unavailable.
     ShareStateUnavailable,
+    /// The broker may not know that a share coordinator has moved, and then reads the state that it had itself.
+    FormerShareCoordinator,
     /// An acknowledgement has reached a leader before any fetch of its leader epoch has loaded the share partition.
     ShareStateNotLoaded,
     /// An operator has reset or deleted the share group.
@@ -115,6 +117,7 @@ const CAUSES: &[(&[E], &[Cause])] = &[
         &[
             NoSuchTopic,
             ShareStateNotLoaded,
+            FormerShareCoordinator,
             AnswerOf(&[api::DELETE_SHARE_GROUP_OFFSETS]),
             BrokerDisturbed,
             ShareStateReplaced,

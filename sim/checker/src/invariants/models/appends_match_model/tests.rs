@@ -1,6 +1,6 @@
 use super::INVARIANT;
 use crate::event::ClusterEvent;
-use crate::invariants::fixture::{Fixture, assert_violation, messages, orders, producer, set};
+use crate::invariants::fixture::{Fixture, Messages, assert_violation, messages, orders, producer, set};
 use crate::{
     event::Inspection,
     invariants::fixture::files::{directory, synced},
@@ -17,9 +17,9 @@ use protocol::{
         WallMillis,
     },
     messages::{
-        DescribeProducersRequest, DescribeProducersResponse, ProduceRequest, ProduceResponse, WriteTxnMarkersRequest,
-        WriteTxnMarkersResponse, describe_producers_response::*, produce_request::*, produce_response::*, topic_name,
-        write_txn_markers_request::*, write_txn_markers_response::*,
+        DescribeProducersRequest, DescribeProducersResponse, ProduceRequest, ProduceResponse, TransactionalId,
+        WriteTxnMarkersRequest, WriteTxnMarkersResponse, describe_producers_response::*, produce_request::*,
+        produce_response::*, topic_name, write_txn_markers_request::*, write_txn_markers_response::*,
     },
     record_batch::{BatchBuilder, BatchHeader, EndTransactionMarker, patch},
     transaction::TransactionResult,
@@ -327,12 +327,8 @@ fn steady_leader_does_not_deny_its_role() {
     assert_violation(after(2), "is the undisturbed leader");
 }
 
-/// Broker 1 gets the first batch of a transaction, and returns `code`. Meanwhile broker 2 may refuse the producer.
-fn refuse_transaction(refusal: Option<ErrorCode>, code: ErrorCode) -> Result<(), String> {
-    use protocol::messages::{
-        AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, TransactionalId,
-        add_partitions_to_txn_request::AddPartitionsToTxnTransaction, add_partitions_to_txn_response::*,
-    };
+/// Returns a Produce request with the first batch of a transaction, and a response with `code`.
+fn refused_transactional_batch(version: i16, code: ErrorCode) -> Messages {
     let mut builder = BatchBuilder::new(Compression::None).transactional();
     builder.push(WallMillis(0), None, Some(b"v"), &[]);
     let sent = builder.finish(ProducerId(7), ProducerEpoch(1), Sequence(7));
@@ -341,7 +337,16 @@ fn refuse_transaction(refusal: Option<ErrorCode>, code: ErrorCode) -> Result<(),
     let request = ProduceRequest::default().with_acks(-1).with_topic_data(vec![topic]);
     let request = request.with_transactional_id(Some(TransactionalId("payments".into())));
     let topic = TopicProduceResponse::default().with_partition_responses(vec![error(code)]);
-    let exchange = messages(9, &request, Some(ProduceResponse::default().with_responses(vec![topic])));
+    messages(version, &request, Some(ProduceResponse::default().with_responses(vec![topic])))
+}
+
+/// Broker 1 gets the first batch of a transaction, and returns `code`. Meanwhile broker 2 may refuse the producer.
+fn refuse_transaction(refusal: Option<ErrorCode>, code: ErrorCode) -> Result<(), String> {
+    use protocol::messages::{
+        AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
+        add_partitions_to_txn_request::AddPartitionsToTxnTransaction, add_partitions_to_txn_response::*,
+    };
+    let exchange = refused_transactional_batch(9, code);
     let mut fixture = written().receive(1, 0, Plane::Client, &exchange).suspend(1);
 
     if let Some(refusal) = refusal {
@@ -365,6 +370,22 @@ fn final_error_of_verification_needs_refusal_of_coordinator() {
     for refusal in [None, Some(NotCoordinator), Some(ProducerFenced)] {
         assert_violation(refuse_transaction(refusal, InvalidTxnState), "has the outcome Reject(InvalidTxnState)");
     }
+}
+
+#[test]
+fn marker_during_verification_explains_abortable_transaction() {
+    let verdict = |version, has_marker| {
+        let exchange = refused_transactional_batch(version, ErrorCode::TransactionAbortable);
+        let mut fixture = written().receive(1, 1, Plane::Client, &exchange).suspend(1);
+        if has_marker {
+            fixture = write_marker(fixture, 1, 5, ErrorCode::None);
+        }
+        fixture.resume(1, 1).complete(1, &exchange).verdict
+    };
+    assert_eq!(verdict(11, true), Ok(()));
+    assert_violation(verdict(11, false), "has the outcome Reject(TransactionAbortable)");
+    // An old client does not know this code.
+    assert_violation(verdict(9, true), "has the outcome Reject(TransactionAbortable)");
 }
 
 #[test]

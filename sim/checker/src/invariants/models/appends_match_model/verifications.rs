@@ -31,7 +31,9 @@ impl Refusals {
     /// Follows a poll of WriteTxnMarkers. Even a marker that is not appended may void a verification.
     pub fn note_markers(&mut self, ledger: &Ledger, served: &ServedRequest) {
         for marker in served.request::<WriteTxnMarkersRequest>().iter().flat_map(|request| &request.markers) {
-            self.0.insert((marker.producer_id.into(), ErrorCode::InvalidTxnState), ledger.now);
+            for code in [ErrorCode::InvalidTxnState, ErrorCode::TransactionAbortable] {
+                self.0.insert((marker.producer_id.into(), code), ledger.now);
+            }
         }
     }
 
