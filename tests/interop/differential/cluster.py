@@ -281,7 +281,10 @@ class Cluster:
         await_true(f"{self.name} has written the markers of {transactional_id}", is_complete)
 
     def await_replication(self, topic, index, on_followers=False):
-        """Waits until the leader's high watermark is at its log end, and optionally until the followers know it."""
+        """Waits until the leader's high watermark is at its log end, and optionally until the followers serve it.
+
+        A follower of gregor sends consumers to a new leader until that has answered its first fetch.
+        """
         [described] = self.call(1, "Metadata", 9, Topics=[{"Name": topic}], AllowAutoTopicCreation=False)["Topics"]
         [partition] = (it for it in described["Partitions"] if it["PartitionIndex"] == index)
         leader = partition["LeaderId"]
@@ -291,7 +294,7 @@ class Cluster:
         def offsets(broker):
             wanted = {"Topic": topic, "Partitions": [{"Partition": index, "FetchOffset": end}]}
             [fetched] = self.call(broker, "Fetch", 11, Topics=[wanted])["Responses"][0]["Partitions"]
-            return fetched["HighWatermark"], fetched["LogStartOffset"]
+            return fetched["HighWatermark"], fetched["LogStartOffset"], fetched["PreferredReadReplica"]
 
         await_true(f"{self.name} has committed {topic}-{index} up to {end}", lambda: offsets(leader)[0] == end)
         for broker in partition["ReplicaNodes"] if on_followers else []:
