@@ -307,7 +307,7 @@ impl PendingBatch {
         FINAL_ERRORS.contains(&code)
             && is_known
             && self.appended.is_none()
-            && refusals.explains(ledger, served, (tp, header.producer_id), code)
+            && refusals.explains(ledger, served, (tp, header.producer_id), code, self.version >= TRANSACTION_V2_SINCE)
     }
 
     fn expect_append(&mut self, rules: &TopicRules) {

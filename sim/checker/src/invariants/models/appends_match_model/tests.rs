@@ -384,6 +384,8 @@ fn marker_during_verification_explains_abortable_transaction() {
     };
     assert_eq!(verdict(11, true), Ok(()));
     assert_violation(verdict(11, false), "has the outcome Reject(TransactionAbortable)");
+    // With transaction version 2 the producer must retry.
+    assert_violation(verdict(12, true), "has the outcome Reject(TransactionAbortable)");
     // An old client does not know this code.
     assert_violation(verdict(9, true), "has the outcome Reject(TransactionAbortable)");
 }

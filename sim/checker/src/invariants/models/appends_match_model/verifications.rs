@@ -23,17 +23,20 @@ pub(super) const FINAL_ERRORS: [ErrorCode; 4] = [
     ErrorCode::TransactionAbortable,
 ];
 
-/// When each producer last had a reason to get each of the [`FINAL_ERRORS`].
+/// The reasons that producers have had to get one of the [`FINAL_ERRORS`].
 #[derive(Default)]
-pub(super) struct Refusals(SortedMap<(ProducerId, ErrorCode), SimTime>);
+pub(super) struct Refusals {
+    /// When a coordinator last refused each producer with each of them.
+    refused_at: SortedMap<(ProducerId, ErrorCode), SimTime>,
+    /// When a marker of each producer last reached a broker.
+    marked_at: SortedMap<ProducerId, SimTime>,
+}
 
 impl Refusals {
     /// Follows a poll of WriteTxnMarkers. Even a marker that is not appended may void a verification.
     pub fn note_markers(&mut self, ledger: &Ledger, served: &ServedRequest) {
         for marker in served.request::<WriteTxnMarkersRequest>().iter().flat_map(|request| &request.markers) {
-            for code in [ErrorCode::InvalidTxnState, ErrorCode::TransactionAbortable] {
-                self.0.insert((marker.producer_id.into(), code), ledger.now);
-            }
+            self.marked_at.insert(marker.producer_id.into(), ledger.now);
         }
     }
 
@@ -46,22 +49,27 @@ impl Refusals {
             let partitions = result.topic_results.iter().flat_map(|topic| &topic.results_by_partition);
             let codes = Vec::from_iter(partitions.flat_map(|partition| passed_on_as(partition.partition_error_code)));
             for transaction in asked {
-                self.0.extend(codes.iter().map(|code| ((transaction.producer_id.into(), *code), ledger.now)));
+                self.refused_at.extend(codes.iter().map(|code| ((transaction.producer_id.into(), *code), ledger.now)));
             }
         }
     }
 
     /// Returns whether the verification of a Produce request's batch for `tp` may have ended with this error.
+    ///
+    /// With transaction version 2, a marker makes the producer retry, and is no reason for `TRANSACTION_ABORTABLE`.
     pub fn explains(
         &self,
         ledger: &Ledger,
         served: &ServedRequest,
         (tp, producer_id): (TopicPartition, ProducerId),
         code: ErrorCode,
+        is_version_2: bool,
     ) -> bool {
         let has_new_role = ledger.health.role_changed_at(served.node, tp) >= served.received_at;
-        self.0.get(&(producer_id, code)).is_some_and(|at| *at >= served.received_at)
-            || code == ErrorCode::InvalidTxnState && has_new_role
+        let has_marker = self.marked_at.get(&producer_id).is_some_and(|at| *at >= served.received_at);
+        self.refused_at.get(&(producer_id, code)).is_some_and(|at| *at >= served.received_at)
+            || code == ErrorCode::InvalidTxnState && (has_marker || has_new_role)
+            || code == ErrorCode::TransactionAbortable && has_marker && !is_version_2
             || may_be_coordinator(ledger, served)
     }
 }
