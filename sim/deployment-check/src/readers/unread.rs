@@ -55,7 +55,7 @@ const DESCRIBING_WORDS: [&str; 21] = [
     "ui",
 ];
 /// The words in the name of a variable or a key that seems to configure a client, without their punctuation.
-const CLIENT_WORDS: [&str; 10] = [
+const CLIENT_WORDS: [&str; 11] = [
     "ackmode",
     "autocommit",
     "bootstrapserver",
@@ -65,8 +65,11 @@ const CLIENT_WORDS: [&str; 10] = [
     "isolationlevel",
     "maxpoll",
     "offsetreset",
+    "processingguarantee",
     "profilesactive",
 ];
+/// The one property that every Java client has.
+const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 /// Kafka's tools, each with the options with which it changes a cluster. Without any, it always does.
 const CHANGING_TOOLS: [(&str, &[&str]); 9] = [
     ("kafka-acls", &["--add", "--remove"]),
@@ -153,7 +156,8 @@ pub(super) fn of_file(file: &InputFile, templates: &[&InputFile]) -> Vec<Declara
     templates.retain(|template| name.contains("values") && is_below(template, file));
 
     let names_kafka = is_about_kafka(&file.text) || has_name_of_kafka(file);
-    let concerns_kafka = names_kafka || file.text.contains("bootstrap.servers") || refusal::declares_topics(file);
+    let has_client = file.text.contains(BOOTSTRAP_SERVERS);
+    let concerns_kafka = names_kafka || has_client || refusal::declares_topics(file);
     // A comparison must know every workload, to tell a new application from one that gets its first variable.
     let has_workload = file.text.contains("containers:");
     if !concerns_kafka && !has_workload && templates.is_empty() {
@@ -169,7 +173,7 @@ pub(super) fn of_file(file: &InputFile, templates: &[&InputFile]) -> Vec<Declara
         }
     }
     // A file named after an application can have such a word too, as in `metrics-ingest.yml`.
-    if only_observes(name) || (only_describes(name) && !has_acks(&file.text)) {
+    if only_observes(name) || (only_describes(name) && !has_client && !has_acks(&file.text)) {
         return Vec::new();
     }
 
@@ -213,8 +217,12 @@ fn of_some_lines(file: &InputFile, lines: Vec<(usize, &str)>) -> Declaration {
 fn of_properties(file: &InputFile) -> Option<Declaration> {
     let settings = properties::parse(&file.path, &file.text).ok()?;
     let mut declaration = Declaration::new(kind::FILE, Some(file_name(&file.path)), Origin::of_file(&file.path));
-    let is_of_kafka = refusal::of_program(file, &settings).is_some() || settings.contains_key("bootstrap.servers");
-    for (key, setting) in settings.iter().filter(|(key, setting)| is_of_kafka || is_kafka_setting(key, &setting.value))
+    let is_of_program = refusal::of_program(file, &settings).is_some();
+    // The keys of a client can have a prefix, as in `streams.bootstrap.servers`.
+    let client_prefixes = Vec::from_iter(settings.keys().filter_map(|key| key.strip_suffix(BOOTSTRAP_SERVERS)));
+    let is_of_kafka = |key: &str| is_of_program || client_prefixes.iter().any(|prefix| key.starts_with(prefix));
+    for (key, setting) in
+        settings.iter().filter(|(key, setting)| is_of_kafka(key) || is_kafka_setting(key, &setting.value))
     {
         declaration.add(path::child("", key), &setting.value, &setting.origin);
     }
@@ -242,7 +250,12 @@ fn of_documents(file: &InputFile, documents: &[Tree], templates: &[&InputFile]) 
         };
         let has_topics = refusal::declares_topics(file);
         let is_of_topic = |path: &str| has_topics && has_word(path, &["topic", "partition", "replication"]);
-        declaration.values.retain(|path, _| is_kafka_setting(path, "") || is_of_topic(path) || is_in_template(path));
+        let client_sections = declaration.values.keys().filter_map(|path| path.strip_suffix(BOOTSTRAP_SERVERS));
+        let client_sections = Vec::from_iter(client_sections.map(str::to_owned));
+        let is_of_client = |path: &str| client_sections.iter().any(|section| path.starts_with(section));
+        declaration.values.retain(|path, _| {
+            is_kafka_setting(path, "") || is_of_client(path) || is_of_topic(path) || is_in_template(path)
+        });
     }
     declaration
 }

@@ -19,6 +19,14 @@ const DEPLOY_LIMIT: &str = "deploy/resources/limits/memory";
 /// The share of a container's memory that a heap can have. The JVM also needs memory outside its heap.
 const HEAP_SHARE_MAX: f64 = 0.9;
 
+/// Where a `KafkaConnect` names its group and each of its topics, in the API versions `v1` and `v1beta2`, and the default.
+const CONNECT_STATE: [[&str; 3]; 4] = [
+    ["spec/groupId", "spec/config/group.id", "connect-cluster"],
+    ["spec/configStorageTopic", "spec/config/config.storage.topic", "connect-cluster-configs"],
+    ["spec/offsetStorageTopic", "spec/config/offset.storage.topic", "connect-cluster-offsets"],
+    ["spec/statusStorageTopic", "spec/config/status.storage.topic", "connect-cluster-status"],
+];
+
 /// Returns whether the new value at a path conflicts with another. `all` are the declarations after the change.
 pub(super) fn exists(pair: DeclarationPair<'_>, own: &str, all: &[Declaration]) -> bool {
     skips_step_of_upgrade(pair, own)
@@ -27,6 +35,7 @@ pub(super) fn exists(pair: DeclarationPair<'_>, own: &str, all: &[Declaration]) 
         || binds_port_twice(pair, own)
         || heap_does_not_fit(pair, own, all)
         || joins_group_of_other_application(pair, own, all)
+        || shares_state_of_other_connect_cluster(pair, own, all)
 }
 
 /// The brokers that still run the old version do not understand the new protocol, and there is no way back.
@@ -90,13 +99,17 @@ struct JvmMemory {
 }
 
 impl JvmMemory {
-    /// Reads the settings below the path `parent`. A node pool inherits those of its cluster.
+    /// Reads the settings below the path `parent`. A node pool inherits each section that it lacks from its cluster.
     fn of(declaration: &Declaration, parent: &str, cluster: Option<&Declaration>) -> Self {
         let defaults = cluster.filter(|_| declaration.kind == "KafkaNodePool");
         let text = |path: &str| {
-            let inherited = || defaults?.values.get(&format!("spec/kafka/{path}"));
-            let value = declaration.values.get(&format!("{parent}{path}")).or_else(inherited)?;
-            Some(value.text.as_str())
+            let section = format!("{parent}{}/", path.split('/').next()?);
+            let has_section = declaration.values.keys().any(|own| own.starts_with(&section));
+            let value = match defaults {
+                Some(cluster) if !has_section => cluster.values.get(&format!("spec/kafka/{path}")),
+                _ => declaration.values.get(&format!("{parent}{path}")),
+            };
+            Some(value?.text.as_str())
         };
         let option = |name: &str| text(HEAP_OPTIONS)?.split(' ').find_map(|option| option.strip_prefix(name));
         let service_limit = text(SERVICE_LIMIT).or(text(DEPLOY_LIMIT)).and_then(binary_size);
@@ -124,7 +137,7 @@ fn binary_size(text: &str) -> Option<f64> {
 fn joins_group_of_other_application(pair: DeclarationPair<'_>, own: &str, all: &[Declaration]) -> bool {
     let is_group = |path: &str| {
         let letters = path.to_ascii_lowercase().replace(['.', '_', '-', '/'], "");
-        letters.ends_with("groupid") || letters.ends_with("applicationid")
+        ["groupid", "consumergroup", "applicationid"].iter().any(|name| letters.ends_with(name))
     };
     let [None, Some(group)] = pair.values_at(own) else { return false };
     if !is_group(own) || group.text.is_empty() || unresolved(&group.text).is_some() {
@@ -135,14 +148,43 @@ fn joins_group_of_other_application(pair: DeclarationPair<'_>, own: &str, all: &
     others.flat_map(|other| &other.values).any(|(path, value)| value.text == group.text && is_group(path))
 }
 
-/// The profiles of a Spring application are files of one directory, and the overlays of a workload have one name.
+/// The two clusters then run each other's connectors, or overwrite each other's offsets. The question is asked at the new
+/// cluster's address, because the shared names may be defaults.
+fn shares_state_of_other_connect_cluster(pair: DeclarationPair<'_>, own: &str, all: &[Declaration]) -> bool {
+    fn state(connect: &Declaration) -> [&str; 4] {
+        CONNECT_STATE.map(|[path, older_path, default]| {
+            let value = connect.values.get(path).or(connect.values.get(older_path));
+            value.map_or(default, |value| value.text.as_str())
+        })
+    }
+
+    let added = pair.latest();
+    let [None, Some(address)] = pair.values_at(own) else { return false };
+    if added.kind != "KafkaConnect" || own != "spec/bootstrapServers" {
+        return false;
+    }
+
+    let others = all.iter().filter(|other| other.kind == added.kind && other.name != added.name);
+    let mut others = others.filter(|other| other.values.get(own).is_some_and(|value| value.text == address.text));
+    others.any(|other| state(other).iter().any(|name| state(added).contains(name)))
+}
+
+/// The profiles of a Spring application are files of one directory and of its `config`. The overlays of a workload have
+/// one name, which is also that of a directory above its Spring files.
 fn is_same_application(one: &Declaration, other: &Declaration) -> bool {
-    let [one_directory, other_directory] =
-        [one, other].map(|declaration| declaration.origin.file.strip_suffix(declaration.file_name()));
-    match one.kind.as_str() {
-        own_kind if own_kind != other.kind => false,
-        kind::SPRING => one_directory == other_directory,
-        kind::CLIENT => one.origin.file == other.origin.file && one.name == other.name,
+    fn directory(declaration: &Declaration) -> Option<&str> {
+        let directory = declaration.origin.file.strip_suffix(declaration.file_name())?;
+        Some(directory.strip_suffix("config/").unwrap_or(directory))
+    }
+    let runs = |workload: &Declaration, spring: &Declaration| {
+        spring.origin.file.split('/').any(|part| workload.name.as_deref() == Some(part))
+    };
+    match [one.kind.as_str(), other.kind.as_str()] {
+        [kind::SPRING, kind::SPRING] => directory(one) == directory(other),
+        [kind::SPRING, _] => runs(other, one),
+        [_, kind::SPRING] => runs(one, other),
+        [own_kind, other_kind] if own_kind != other_kind => false,
+        [kind::CLIENT, _] => one.origin.file == other.origin.file && one.name == other.name,
         _ => one.name == other.name,
     }
 }

@@ -234,6 +234,15 @@ fn file_that_no_reader_takes_is_open_question_where_it_concerns_kafka() {
     );
     let streams = "bootstrap.servers=broker:9092\napplication.id=totals";
     assert_asks("streams.properties", streams, &[("totals", "sums", "streams.properties:application.id")]);
+    assert_asks("metrics.properties", streams, &[("totals", "sums", "metrics.properties:application.id")]);
+    let prefixed = "streams.bootstrap.servers=broker:9092\nstreams.application.id=totals\ndb.pool=1";
+    assert_asks(
+        "app.properties",
+        prefixed,
+        &[("totals", "sums", "app.properties:streams.application.id"), ("l=1", "l=2", "")],
+    );
+    let nested = "streams: { bootstrap.servers: 'broker:9092', application.id: totals }\npool: 1";
+    assert_asks("app.yaml", nested, &[("totals", "sums", "app.yaml:streams.application.id"), ("l: 1", "l: 2", "")]);
     let script = "# Rights\nkafka-acls --add --topic a";
     assert_asks("acls.sh", script, &[("Rights", "All rights", ""), ("--add", "--remove", "acls.sh")]);
     assert_asks("up.sh", "docker compose up kafka", &[("up", "up -d", "")]);
@@ -313,6 +322,10 @@ fn heap_is_harmless_only_if_it_leaves_room_below_the_memory_limit() {
     assert_eq!(ids("5g", "8g"), "Kafka/shop:spec.kafka.jvmOptions.-Xmx");
     assert_eq!(ids("{ memory: 8Gi }", "{ memory: 4Gi }"), "KafkaNodePool/data:spec.resources.limits.memory");
 
+    // A pool's own section replaces that of its cluster as a whole.
+    let replaced = pool.replace("    config:\n", "    jvmOptions: { -Xms: 7g }\n    config:\n");
+    assert_eq!(asked_ids(&[("k.yaml", &replaced)], &[("k.yaml", &replaced.replace("5g", "6g"))]), "");
+
     let limited = |size: &str| format!("  west:\n    mem_limit: {size}\n");
     assert_asks(
         "compose.yaml",
@@ -354,14 +367,37 @@ fn new_application_is_open_question_if_it_has_the_group_of_another() {
     let streams = ("ledger/application.properties", "spring.kafka.streams.replication-factor=1");
     assert_eq!(asked(&old, &[old[0], old[1], streams]).len(), 1);
 
-    let count = |group: &str| {
+    assert_eq!(asked_ids(&old, &[old[0], old[1], ("billing/config/application-prod.properties", &billing)]), "");
+
+    let count = |name: &str, variable: &str, group: &str| {
         let workload = format!(
-            "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{ name: shipping }}\n\
-             spec:\n  containers: [{{ name: a, env: [{{ name: KAFKA_GROUP_ID, value: {group} }}] }}]"
+            "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{ name: {name} }}\n\
+             spec:\n  containers: [{{ name: a, env: [{{ name: {variable}, value: {group} }}] }}]"
         );
-        asked(&old, &[old[0], old[1], ("shipping.yaml", &workload)]).len()
+        asked(&old, &[old[0], old[1], ("workload.yaml", &workload)]).len()
     };
-    assert_eq!([count("shipping"), count("billing")], [0, 1]);
+    assert_eq!(count("shipping", "KAFKA_GROUP_ID", "shipping"), 0);
+    assert_eq!(count("shipping", "KAFKA_GROUP_ID", "billing"), 1);
+    assert_eq!(count("shipping", "KAFKA_CONSUMER_GROUP", "billing"), 1);
+    assert_eq!(count("billing", "KAFKA_GROUP_ID", "billing"), 0);
+}
+
+#[test]
+fn new_connect_cluster_is_open_question_if_it_has_the_group_or_a_topic_of_another() {
+    let connect = |name: &str, config: &str| {
+        format!(
+            "apiVersion: kafka.strimzi.io/v1beta2\nkind: KafkaConnect\nmetadata: {{ name: {name} }}\n\
+             spec: {{ bootstrapServers: 'shop:9092', config: {{ {config} }} }}"
+        )
+    };
+    let first = connect("first", "");
+    let old = [("k.yaml", STRIMZI), ("first.yaml", &first)];
+    let ids = |config: &str| asked_ids(&old, &[old[0], old[1], ("second.yaml", &connect("second", config))]);
+
+    let own_topics = "config.storage.topic: c, offset.storage.topic: o, status.storage.topic: s";
+    assert_eq!(ids(&format!("group.id: second, {own_topics}")), "");
+    assert_eq!(ids(own_topics), "KafkaConnect/second:spec.bootstrapServers");
+    assert_eq!(ids("group.id: second"), "KafkaConnect/second:spec.bootstrapServers");
 }
 
 #[test]
