@@ -203,17 +203,20 @@ async fn sync_snapshot_at_start(
     recovery: RecoveryMode,
     start: Offset,
 ) -> Result<(), LogError> {
-    let is_flushed = match recovery {
-        RecoveryMode::Clean => true,
-        RecoveryMode::Unclean { recovery_point } => start < recovery_point,
-        RecoveryMode::UnknownRecoveryPoint => false,
-    };
     let path = format!("{}.snapshot", stem(directory, start));
-    if is_flushed || start == Offset::ZERO || !disk.exists(&path) {
+    if recovery == RecoveryMode::Clean || start == Offset::ZERO || !disk.exists(&path) {
         return Ok(());
     }
 
     let failed = |error| LogError::io("sync", &path, error);
+    if matches!(recovery, RecoveryMode::Unclean { recovery_point } if start < recovery_point) {
+        // The recovery point says nothing about a roll after a truncation.
+        let entries = disk.list(directory).map_err(failed)?;
+        let mut markers = entries.iter().filter_map(|entry| Marker::parse(&entry.name));
+        if !markers.any(|marker| matches!(marker, Marker::Truncated(to) if to <= start)) {
+            return Ok(());
+        }
+    }
     write_again(disk, &path)?.sync().await.map_err(failed)?;
     disk.sync_directory(directory).await.map_err(failed)
 }
@@ -489,7 +492,7 @@ impl LogLoader {
             log.mark_gap_in_active_segment()?;
         }
         if !self.is_clean {
-            log.include_last_snapshots_in_next_flush(self.recovery_point)?;
+            log.include_last_snapshots_in_next_flush(self.flushed_below())?;
         }
         // The index files of a lost segment may be all that tells it from an offset gap.
         let is_evidence = |base| base >= self.lost_below && log.damage().iter().any(|damage| damage.contains(&base));
@@ -513,10 +516,16 @@ impl LogLoader {
         Ok(())
     }
 
+    /// Returns the offset below which the checkpointed recovery point vouches for the indexes, the producer snapshots
+    /// and the leader epochs too. After a truncation, the log writes them anew.
+    fn flushed_below(&self) -> Offset {
+        self.truncated_to().map_or(self.recovery_point, |to| to.min(self.recovery_point))
+    }
+
     /// Returns whether the indexes that a roll at `base` wrote are durable. At the recovery point
     /// itself they may not be, because the log can have rolled after its last flush.
     fn is_flushed_past(&self, base: Offset) -> bool {
-        self.is_clean || base < self.recovery_point
+        self.is_clean || base < self.flushed_below()
     }
 
     /// Opens the first `count` segments, which need no scan, and rebuilds their indexes if necessary.

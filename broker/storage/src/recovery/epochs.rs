@@ -11,16 +11,16 @@ use protocol::{
 /// of an epoch, so the checkpoint's start offset is used unless a batch contradicts it. Too high a start offset would
 /// let a follower keep records that it must truncate. Therefore, without a checkpoint entry, the batch's epoch starts
 /// at the start of the gap if the records are damaged (`is_damaged`), but not if they were compacted.
+///
+/// Too low a start offset makes a follower truncate committed records, which a repair needs. The checkpoint has every
+/// epoch that starts below `flushed_below`, so the epoch of a later batch starts no earlier than that.
 pub(super) fn assign_epochs_in_gap(
     epochs: &mut LeaderEpochs,
-    stored: Option<&LeaderEpochs>,
+    (stored, flushed_below): (Option<&LeaderEpochs>, Offset),
     from: Offset,
     header: &BatchHeader,
     is_damaged: bool,
 ) {
-    if from >= header.base_offset {
-        return;
-    }
     // A checkpoint without this batch's epoch is older than the batch. Its epochs in the gap may have been truncated
     // since, and a leader that reported one of them would let a follower keep that epoch's uncommitted records.
     let has_epoch =
@@ -35,7 +35,9 @@ pub(super) fn assign_epochs_in_gap(
         assign_if_newer(epochs, entry.leader_epoch, entry.start_offset);
     }
     if is_damaged {
-        assign_if_newer(epochs, header.leader_epoch, from);
+        let is_after_flush = stored.is_some() && flushed_below <= header.base_offset;
+        let start = if is_after_flush { from.max(flushed_below) } else { from };
+        assign_if_newer(epochs, header.leader_epoch, start);
     }
 }
 

@@ -124,10 +124,10 @@ fn replay_intact(
 }
 
 impl Log {
-    /// Adds the producer snapshots from the recovery point on to the next flush. The crashed process may have rolled
+    /// Adds the producer snapshots from `flushed_below` on to the next flush. The crashed process may have rolled
     /// segments after its last flush, so those snapshots may not be durable.
-    pub(super) fn include_last_snapshots_in_next_flush(&self, recovery_point: Offset) -> Result<(), LogError> {
-        for offset in self.snapshots.range(recovery_point..) {
+    pub(super) fn include_last_snapshots_in_next_flush(&self, flushed_below: Offset) -> Result<(), LogError> {
+        for offset in self.snapshots.range(flushed_below..) {
             let path = format!("{}.snapshot", stem(&self.directory, *offset));
             self.durability.register_aux_file(*offset, super::write_again(&self.disk, &path)?);
         }

@@ -239,7 +239,16 @@ impl LogLoader {
         stored: Option<&LeaderEpochs>,
         skipped: &mut Skipped,
     ) {
-        assign_epochs_in_gap(&mut self.epochs, stored, skipped.from, header, skipped.may_start_epoch);
+        if skipped.from < header.base_offset {
+            let flushed_below = self.flushed_below();
+            assign_epochs_in_gap(
+                &mut self.epochs,
+                (stored, flushed_below),
+                skipped.from,
+                header,
+                skipped.may_start_epoch,
+            );
+        }
         assign_if_newer(&mut self.epochs, header.leader_epoch, header.base_offset);
         *skipped = Skipped { from: header.next_offset(), may_start_epoch: false };
         segment.index_batch(header, self.config.index_interval_bytes);

@@ -93,6 +93,33 @@ fn leader_epoch_starts_at_gap_when_its_first_records_are_lost() {
 }
 
 #[test]
+fn damaged_records_below_recovery_point_keep_their_leader_epoch_when_next_one_is_not_checkpointed() {
+    simulated(1, |disk, device| async move {
+        let config = LogConfig { segment_bytes: 1 << 20, ..tiny_config() };
+        let batch = plain_batch(1, 0);
+        let mut log = create(&disk, config.clone()).await;
+        for _ in 0..3 {
+            leader_append(&mut log, batch.clone(), 0).expect("disk is healthy");
+        }
+        log.flush().await.expect("disk is healthy");
+        leader_append(&mut log, batch.clone(), 1).expect("disk is healthy");
+        drop(log);
+
+        let path = segments(&device)[0].clone();
+        for index in [1, 2] {
+            let position = (index * batch.len() + 30) as u64;
+            assert!(device.corrupt(&path, FileCorruption::FlipBit { position, bit: 0 }));
+        }
+        let unclean = RecoveryMode::Unclean { recovery_point: Offset(3) };
+        let log = open(&disk, config, unclean).await.expect("log should open");
+
+        assert_eq!(damaged(&log), [1, 2]);
+        let starts = Vec::from_iter(log.epochs().iter().map(|entry| (entry.leader_epoch, entry.start_offset)));
+        assert_eq!(starts, [(LeaderEpoch(0), Offset(0)), (LeaderEpoch(1), Offset(3))]);
+    });
+}
+
+#[test]
 fn recovery_keeps_neighbour_when_corrupt_base_offset_duplicates_it() {
     for corrupt in 1..12 {
         simulated(1, move |disk, device| async move {

@@ -607,6 +607,33 @@ fn power_loss_does_not_undo_truncation_once_any_task_has_completed() {
 }
 
 #[test]
+fn recovery_syncs_files_of_roll_after_truncation_below_checkpoint() {
+    simulated(1, |disk, device| async move {
+        let mut log = create(&disk, tiny_config()).await;
+        for timestamp in 0..2 {
+            leader_append(&mut log, plain_batch(2, timestamp), 0).expect("disk is healthy");
+        }
+        log.flush().await.expect("disk is healthy");
+        log.recovery_point_stored(Offset(4), Offset::ZERO);
+        log.truncate_to(Offset(2)).expect("disk is healthy").await.expect("disk is healthy");
+        assert!(log.roll(NOW).expect("disk is healthy"));
+        leader_append(&mut log, plain_batch(2, 2), 1).expect("disk is healthy");
+        drop(log);
+
+        let unclean = RecoveryMode::Unclean { recovery_point: Offset(4) };
+        let log = open(&disk, tiny_config(), unclean).await.expect("log should open");
+        log.flush().await.expect("disk is healthy");
+
+        for name in ["00000000000000000000.timeindex", "00000000000000000002.snapshot"] {
+            let path = format!("{DIRECTORY}/{name}");
+            let written = device.written(&path).expect("the roll has written the file");
+            assert!(!written.is_empty());
+            assert_eq!(device.durable(&path), Some(written), "{name}");
+        }
+    });
+}
+
+#[test]
 fn recovery_syncs_truncation_that_crashed_process_has_not() {
     for seed in 0..20 {
         simulated(seed, |disk, device| async move {
