@@ -121,6 +121,8 @@ pub struct ControllerLink {
     client_id: String,
     security: Option<Arc<ClientSecurity>>,
     state: Lock<LinkState>,
+    /// How long a connection may be unused and still get a request.
+    idle_max: Option<Duration>,
     /// Held by the task that discovers the active controller.
     discovery: Arc<AsyncMutex<()>>,
     /// Other links of the same broker. They are notified of each active controller that this link discovers.
@@ -135,6 +137,8 @@ pub struct ControllerLink {
 struct LinkState {
     active: Option<ActiveConnection>,
     round_trip: Duration,
+    /// When a caller last took the connection, or the link opened it.
+    used_at: Option<Instant>,
 }
 
 #[derive(Clone)]
@@ -165,6 +169,7 @@ impl ControllerLink {
             client_id: client_id.into(),
             security,
             state: Lock::new(LockRank::ControllerLink, LinkState::default()),
+            idle_max: None,
             discovery: Arc::default(),
             siblings: Vec::new(),
             discovered: watch::channel(None).0,
@@ -176,6 +181,13 @@ impl ControllerLink {
     /// to detect a failover itself.
     pub fn notifying(mut self, sibling: Arc<ControllerLink>) -> Self {
         self.siblings.push(sibling);
+        self
+    }
+
+    /// Makes this link replace a connection that it has not used for `idle_max`. The controller closes an idle one, and
+    /// a request that crosses with that may have taken effect, for all that [`Self::call_once`] knows.
+    pub fn reconnecting_after(mut self, idle_max: Option<Duration>) -> Self {
+        self.idle_max = idle_max;
         self
     }
 
@@ -332,7 +344,10 @@ impl ControllerLink {
 
     fn connected(&self) -> Option<ActiveConnection> {
         let mut state = self.state.lock();
-        if state.active.as_ref().is_some_and(|active| active.connection.is_closed()) {
+        let now = time::now();
+        let used_at = state.used_at.replace(now);
+        let is_idle = used_at.zip(self.idle_max).is_some_and(|(used_at, idle_max)| now - used_at >= idle_max);
+        if is_idle || state.active.as_ref().is_some_and(|active| active.connection.is_closed()) {
             state.active = None;
         }
         state.active.clone()
@@ -381,7 +396,11 @@ impl ControllerLink {
         let leader = QuorumLeader { id: active.id, term };
         self.controllers.set_leader(leader);
         self.discovered.send_replace(Some(leader));
-        self.state.lock().active = Some(active);
+        {
+            let mut state = self.state.lock();
+            state.active = Some(active);
+            state.used_at = Some(time::now());
+        }
         for sibling in &self.siblings {
             sibling.on_active_discovered(leader);
         }

@@ -459,7 +459,9 @@ fn links(
     let addresses = Arc::new(voter_tracking::load(config, partitions));
     let client_id = |name| format!("broker-{}{name}", config.node_id);
     let link = |name| ControllerLink::new(addresses.clone(), client_id(name), login.clone());
-    let [controllers, forwarding, voters] = ["", "-forwarding", "-voters"].map(|name| Arc::new(link(name)));
+    let [controllers, voters] = ["", "-voters"].map(|name| Arc::new(link(name)));
+    let idle_ms = u64::try_from(config.properties.value(broker_keys::CONNECTIONS_MAX_IDLE_MS)).ok();
+    let forwarding = Arc::new(link("-forwarding").reconnecting_after(idle_ms.map(|ms| Duration::from_millis(ms) / 2)));
     let heartbeats = Arc::new(link("-heartbeat").notifying(controllers.clone()).notifying(forwarding.clone()));
     let source = MetadataSource {
         node_id: config.node_id,
