@@ -27,6 +27,8 @@ pub struct CorruptReplicas {
     replicas: SortedMap<(BrokerId, TopicPartition), ReplicaCorruption>,
     /// The replicas that have ever had injected corruption.
     ever_corrupt: SortedSet<(BrokerId, TopicPartition)>,
+    /// The base offsets of the batches that a fault has changed on a replica before it had synced them.
+    changed_unsynced: SortedSet<(TopicPartition, Offset)>,
 }
 
 impl CorruptReplicas {
@@ -66,7 +68,16 @@ impl CorruptReplicas {
         self.replicas.get(&(broker, partition)).is_some_and(|corruption| offset < corruption.lost_below)
     }
 
-    pub(super) fn corrupt_batch(&mut self, broker: BrokerId, partition: TopicPartition, offset: Offset) {
+    /// Returns whether a fault has changed the batch at this base offset on a replica that had not synced it. That is
+    /// beyond the fault model: neither its CRC nor a checkpoint covers its leader epoch.
+    pub fn was_changed_unsynced(&self, partition: TopicPartition, base_offset: Offset) -> bool {
+        self.changed_unsynced.contains(&(partition, base_offset))
+    }
+
+    pub(super) fn corrupt_batch(&mut self, broker: BrokerId, partition: TopicPartition, offset: Offset, nodes: &Nodes) {
+        if nodes.replica(broker, partition).is_some_and(|replica| replica.synced <= offset) {
+            self.changed_unsynced.insert((partition, offset));
+        }
         self.ever_corrupt.insert((broker, partition));
         let corruption = self.replicas.entry((broker, partition)).or_default();
         if std::mem::take(&mut corruption.removed) {

@@ -6,9 +6,11 @@
 //!
 //! Batches are compared by CRC and leader epoch, except those that were deleted or compacted away. An append is not
 //! checked if the leader no longer leads in that epoch, because it may have truncated its log since.
+//!
+//! Two copies of a batch may differ in their leader epoch if a fault has changed one before it was synced.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
-use crate::ledger::Batch;
+use crate::ledger::{Batch, Exemption};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -76,7 +78,13 @@ impl Check for FollowerLogIsLeaderPrefix {
                 let Some(local) = ledger.nodes.replica(follower, *partition) else { return Ok(()) };
                 let from = from.max(leader.log_start_offset).max(local.log_start_offset);
                 for batch in local.log.between(from, to) {
-                    let same = |held: &Batch| held.crc == batch.crc && held.leader_epoch == batch.leader_epoch;
+                    let has_flipped_epoch = || {
+                        ledger.corruption.was_changed_unsynced(*partition, batch.base_offset)
+                            && ledger.exemptions.grant(Exemption::ExceededTolerance)
+                    };
+                    let same = |held: &Batch| {
+                        held.crc == batch.crc && (held.leader_epoch == batch.leader_epoch || has_flipped_epoch())
+                    };
                     // The leader may be missing a batch that compaction removed completely.
                     let is_removed = || ledger.compaction.is_compacted_away(*partition, batch);
                     if !leader.log.at(batch.base_offset).map_or_else(is_removed, same) {
@@ -118,6 +126,28 @@ mod tests {
             run = run.truncate(2, 2, truncate_to).append(2, 1, 0, 8, AppendOrigin::Follower);
         }
         run.append(2, 2, 0, 6, AppendOrigin::Follower).verdict
+    }
+
+    #[test]
+    fn check_allows_other_leader_epoch_only_in_batch_that_was_corrupted_before_its_sync() {
+        let verdict = |synced, crc| {
+            let follows = ReplicaEvent::BecameFollower {
+                partition: orders(),
+                leader_epoch: LeaderEpoch(2),
+                leader: Some(BrokerId(1)),
+                log_end_offset: Offset(1),
+                high_watermark: Offset(0),
+            };
+            let mut run = Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
+            run = run.append(1, 1, 2, 8, AppendOrigin::Leader).append(2, 0, 1, crc, AppendOrigin::Follower);
+            run.ledger.nodes.node_mut(BrokerId(2)).replicas.get_mut(&orders()).unwrap().synced = Offset(synced);
+            run =
+                run.inject(crate::event::ClusterEvent::Corrupted { broker: 2, partition: orders(), offset: Offset(0) });
+            run.lead(1, 2, 2).replica(2, follows).append(2, 1, 2, 8, AppendOrigin::Follower).verdict
+        };
+        assert_eq!(verdict(0, 9), Ok(()));
+        assert_violation(verdict(1, 9), "at offset 0, which its leader 1 does not have");
+        assert_violation(verdict(0, 7), "at offset 0, which its leader 1 does not have");
     }
 
     #[test]

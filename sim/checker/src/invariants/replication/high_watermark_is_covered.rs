@@ -201,6 +201,15 @@ mod tests {
         assert_eq!(verdict(&[1, 2], &[1]), Ok(()), "the fetch came from the deleted log");
         // The leader has heard from the new log.
         assert_violation(verdict(&[1, 2], &[0, 1]), "has high watermark 1, but the log end offset of broker 3 is 0");
+        // A reassignment has added the replica again before it deletes its log.
+        let mut added = reassigned(&[1, 2, 3]);
+        if let Record::PartitionChange { adding_replicas, .. } = &mut added {
+            *adding_replicas = Some(vec![BrokerId(3)]);
+        }
+        let late = fixture().replica(1, lead.clone()).record(reassigned(&[1, 2])).record(added);
+        let late = late.log(3, LogEvent::Deleted { partition: orders() });
+        let late = late.append(3, 0, 0, 9, AppendOrigin::Follower).truncate(3, 1, 0);
+        assert_eq!(late.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]).verdict, Ok(()));
         // The replica was never removed.
         assert_violation(verdict(&[1, 2, 3], &[]), "has high watermark 1, but the log end offset of broker 3 is 0");
         assert_violation(verdict(&[1, 2, 3], &[1]), "has high watermark 1, but the log end offset of broker 3 is 0");

@@ -1,12 +1,13 @@
 //! Pure. No replica truncates a committed batch (KIP-101). It may truncate a different batch that it has at a committed
 //! offset. It may discard its whole log if the committed batches in it have been deleted on another replica.
 //!
-//! There are two exceptions, both for a replica that is not in the ISR, and not among the current or last known
+//! There are three exceptions, all for a replica that is not in the ISR, and not among the current or last known
 //! eligible leader replicas (ELR):
 //!
 //! - Its copy of the batch is corrupt.
 //! - It still follows a former leader that lacks the batch, and a later leader has committed it. The replica truncates
 //!   the batch and fetches it again.
+//! - Another copy of the batch was corrupted before it was synced, so that a leader may not know its leader epoch.
 
 use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
 use crate::ledger::Exemption;
@@ -72,9 +73,18 @@ impl Check for NoTruncationOfCommitted {
         });
         for batch in removed.skip_while(|batch| ledger.compaction.is_compacted_away(*partition, batch)) {
             let kept = committed.log.at(batch.base_offset);
+            let is_refetched = || {
+                self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset)
+                    && ledger.exemptions.grant(Exemption::RefetchedRecords)
+            };
+            let has_lost_epoch = || {
+                ledger.corruption.was_changed_unsynced(*partition, batch.base_offset)
+                    && is_ineligible(ledger, observed.broker, *partition)
+                    && ledger.exemptions.grant(Exemption::ExceededTolerance)
+            };
             if kept.is_some_and(|kept| kept.crc == batch.crc && kept.leader_epoch == batch.leader_epoch)
-                && !(self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset)
-                    && ledger.exemptions.grant(Exemption::RefetchedRecords))
+                && !is_refetched()
+                && !has_lost_epoch()
             {
                 return Err(format!(
                     "{partition}: broker {} truncates its log to {to}, but offset {} is committed",
@@ -139,6 +149,21 @@ mod tests {
         };
         assert_eq!(empties(true), Ok(()));
         assert_violation(empties(false), "truncates its log to 0, but offset 0 is committed");
+    }
+
+    #[test]
+    fn check_allows_truncation_outside_isr_only_if_leader_has_lost_batch_before_its_sync() {
+        let verdict = |synced, isr: &[i32]| {
+            let fixture = Fixture::new(INVARIANT).cluster().append(1, 0, 0, 9, AppendOrigin::Leader);
+            let mut fixture =
+                fixture.append(2, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 1, &[1, 2], &[1, 2]);
+            fixture.ledger.nodes.node_mut(BrokerId(1)).replicas.get_mut(&orders()).unwrap().synced = Offset(synced);
+            let corrupted = crate::event::ClusterEvent::Corrupted { broker: 1, partition: orders(), offset: Offset(0) };
+            fixture.inject(corrupted).record(in_sync(isr)).truncate(2, 1, 0).verdict
+        };
+        assert_eq!(verdict(0, &[1]), Ok(()));
+        assert_violation(verdict(1, &[1]), "truncates its log to 0, but offset 0 is committed");
+        assert_violation(verdict(0, &[1, 2]), "truncates its log to 0, but offset 0 is committed");
     }
 
     /// Broker 1 led epoch 1 and replicated an uncommitted record to broker 2. Broker 3 led epoch 2 without it. Broker 2

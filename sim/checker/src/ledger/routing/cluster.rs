@@ -49,7 +49,7 @@ impl Ledger {
                 self.clocks.set(BrokerId(*broker), setting);
             }
             ClusterEvent::Corrupted { broker, partition, offset } => {
-                self.corruption.corrupt_batch(BrokerId(*broker), *partition, *offset);
+                self.corruption.corrupt_batch(BrokerId(*broker), *partition, *offset, &self.nodes);
             }
             ClusterEvent::Operation(_)
             | ClusterEvent::FutureLog { .. }

@@ -74,7 +74,9 @@ impl Ledger {
     /// must not credit the broker's next log with the progress of the deleted one.
     fn replica_removed(&mut self, broker: BrokerId, tp: TopicPartition) {
         let is_hosted = |state: &PartitionImage| {
-            state.replicas.contains(&broker) && state.directory_of(broker) != DirectoryId::LOST
+            // The next reassignment may have added the replica again, before the broker has acted on its removal.
+            let is_assigned = state.replicas.contains(&broker) && !state.adding_replicas.contains(&broker);
+            is_assigned && state.directory_of(broker) != DirectoryId::LOST
         };
         if !self.metadata.image.partition(tp).is_some_and(is_hosted) {
             self.nodes.invalidate_fetches(broker, tp);
