@@ -1,5 +1,6 @@
 # A single node in combined mode (broker and controller), for clients on the Docker host. Start it with:
 #   docker compose -f packaging/compose/single.yml up
+# There is no login, so all ports are published on the host's loopback interface only.
 # The schema registry is at http://127.0.0.1:8081, and this prints the address of the console:
 #   docker exec broker cat /tmp/gregor-console.url
 services:
@@ -9,7 +10,7 @@ services:
     hostname: broker
     container_name: broker
     ports:
-      - "9092:9092"
+      - "127.0.0.1:9092:9092"
       - "127.0.0.1:9644:9644"
       - "127.0.0.1:9642:9642"
       - "127.0.0.1:8081:8081"

@@ -1,5 +1,6 @@
 # Three nodes in combined mode (broker and controller), for clients on the Docker host. Start them with:
 #   docker compose -f packaging/compose/three.yml up
+# There is no login, so all ports are published on the host's loopback interface only.
 # The schema registry is at http://127.0.0.1:8081, and this prints the address of the console:
 #   docker exec broker-1 cat /tmp/gregor-console.url
 # By default, topics have three replicas, and acks=all requires at least two in-sync replicas.
@@ -22,7 +23,7 @@ services:
     hostname: broker-1
     container_name: broker-1
     ports:
-      - "9092:9092"
+      - "127.0.0.1:9092:9092"
       - "127.0.0.1:9644:9644"
       - "127.0.0.1:9642:9642"
       - "127.0.0.1:8081:8081"
@@ -42,7 +43,7 @@ services:
     hostname: broker-2
     container_name: broker-2
     ports:
-      - "10092:10092"
+      - "127.0.0.1:10092:10092"
       - "127.0.0.1:10644:9644"
     volumes:
       - data-2:/var/lib/kafka/data
@@ -57,7 +58,7 @@ services:
     hostname: broker-3
     container_name: broker-3
     ports:
-      - "11092:11092"
+      - "127.0.0.1:11092:11092"
       - "127.0.0.1:11644:9644"
     volumes:
       - data-3:/var/lib/kafka/data

@@ -178,6 +178,21 @@ def test_config_keeps_each_number_or_is_rejected(tmp_path):
         assert "large in config: put it in quotes" in error_of("helm", "template", *CHART, "--values", values)
 
 
+def admitted_clients(*options):
+    return render(*options)["NetworkPolicy", "gregor"]["spec"]["ingress"][1]["from"]
+
+
+def test_network_policy_admits_own_namespace_by_default():
+    assert admitted_clients() == [{"podSelector": {}}]
+
+
+def test_upgrade_without_clients_is_refused_with_two_values_that_work():
+    values = re.findall("--set-json '(.*)'", error_of("helm", "template", *CHART, "--is-upgrade"))
+    admitted = [admitted_clients("--is-upgrade", "--set-json", value) for value in values]
+    assert admitted == [[{"podSelector": {}}], [{"namespaceSelector": {}}]]
+    assert ("NetworkPolicy", "gregor") not in render("--is-upgrade", "--set=networkPolicy.enabled=false")
+
+
 def test_network_policy_admits_only_named_clients_and_hook():
     objects = render("--set=networkPolicy.clients[0].podSelector.matchLabels.app=shop")
     _, clients, hook = objects["NetworkPolicy", "gregor"]["spec"]["ingress"]

@@ -79,7 +79,8 @@ external:
   sasl: {}
 
 metrics:
-  # These two need the Prometheus Operator, and the labels by which your Prometheus selects them.
+  # These two need the Prometheus Operator, and the labels by which your Prometheus selects them. A Prometheus in another
+  # namespace must be in networkPolicy.clients.
   podMonitor:
     enabled: false
     labels: {}
@@ -104,8 +105,8 @@ schemaRegistry:
 networkPolicy:
   # Admits only the cluster's own pods to the ports for brokers and controllers.
   enabled: true
-  # Who reaches the ports for clients, metrics and the schema registry, as in `from` of a NetworkPolicy. By default everyone
-  # does, also in a namespace that denies all other traffic. It does not limit the port of `external`.
+  # Who reaches the ports for clients, metrics and the schema registry, as in `from` of a NetworkPolicy. By default the pods
+  # of this namespace do. `[{namespaceSelector: {}}]` admits all namespaces. It does not limit the port of `external`.
   clients: []
 
 podDisruptionBudget:

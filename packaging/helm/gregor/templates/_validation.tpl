@@ -79,6 +79,17 @@ controllers={{ .Values.controllers }},clusterId={{ include "gregor.clusterId" . 
 {{- end -}}
 {{- end -}}
 
+{{- /* The default would cut off the clients in other namespaces, unless the installed policy has that default already. */ -}}
+{{- if and .Release.IsUpgrade .Values.networkPolicy.enabled (not .Values.networkPolicy.clients) -}}
+{{- $policy := lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace $name -}}
+{{- if not (dig "metadata" "annotations" "gregor/clients" "" $policy) -}}
+{{- fail (printf "%s\n%s\n%s"
+      "this upgrade would cut off clients and Prometheus in other namespaces: set networkPolicy.clients"
+      `  to admit this namespace: --set-json 'networkPolicy.clients=[{"podSelector":{}}]'`
+      `  to admit all namespaces: --set-json 'networkPolicy.clients=[{"namespaceSelector":{}}]'`) -}}
+{{- end -}}
+{{- end -}}
+
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "gregor/identity" "" -}}
 {{- if and $installed (ne $installed (include "gregor.identity" .)) -}}
 {{- fail (printf "controllers and clusterId cannot change: set %s, and add brokers with replicaCount" $installed) -}}

@@ -4,6 +4,10 @@ kind: NetworkPolicy
 metadata:
   name: {{ include "gregor.name" . }}
   {{- include "gregor.metadata" . | nindent 2 }}
+  {{- if not .Values.networkPolicy.clients }}
+  annotations:
+    gregor/clients: namespace
+  {{- end }}
 spec:
   podSelector:
     matchLabels:
@@ -20,10 +24,8 @@ spec:
         {{- if .Values.schemaRegistry.enabled }}
         - port: 8081
         {{- end }}
-      {{- with .Values.networkPolicy.clients }}
       from:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- .Values.networkPolicy.clients | default (list (dict "podSelector" dict)) | toYaml | nindent 8 }}
     {{- if .Values.scaleDownCheck.enabled }}
     - ports:
         - port: 9092
