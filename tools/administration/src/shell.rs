@@ -15,6 +15,12 @@ pub fn quote(word: &str) -> String {
     format!("$'{}'", word.as_bytes().escape_ascii())
 }
 
+/// Returns a long option with its value. A value that starts with a dash must be attached, or it is read as an option.
+pub fn option(name: &str, value: &str) -> String {
+    let separator = if value.starts_with('-') { '=' } else { ' ' };
+    format!("{name}{separator}{}", quote(value))
+}
+
 /// Like [`quote`], for a path.
 pub fn quote_path(path: &Path) -> String {
     quote(&path.to_string_lossy())

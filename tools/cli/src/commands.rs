@@ -43,7 +43,7 @@ mod transaction;
 mod user;
 mod verify;
 
-pub use bootstrap::BootstrapArgs;
+pub use bootstrap::{BootstrapArgs, Intent};
 pub use test::TestArgs;
 
 /// A Kafka-compatible broker with a deterministic simulator: run a whole cluster from one seed, and replay it.
@@ -146,11 +146,12 @@ pub const ADMIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30
 /// Connects, and runs `action` under [`Session::watch`].
 fn with_session<T>(
     bootstrap: &BootstrapArgs,
+    intent: Intent,
     dependency: Dependency,
     action: impl AsyncFnOnce(&Session) -> Result<T, CliError>,
 ) -> Result<T, CliError> {
     block_on_real(async {
-        let session = bootstrap.connect().await?;
+        let session = bootstrap.connect(intent).await?;
         session.watch(dependency, action(&session)).await
     })
 }

@@ -26,7 +26,7 @@ mod simulator;
 mod transaction_hints;
 mod watchdog;
 
-pub use commands::{ADMIN_TIMEOUT, BootstrapArgs, TestArgs, definition};
+pub use commands::{ADMIN_TIMEOUT, BootstrapArgs, Intent, TestArgs, definition};
 pub use kafka_tools::parse_reassignment;
 pub use session::{Dependency, Session};
 pub use simulator::SimulatorCommands;

@@ -118,6 +118,8 @@ impl TestCluster {
     fn gregor(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
         command.args(arguments).env("GREGOR_BOOTSTRAP", format!("localhost:{}", self.base_port));
+        // Beside a developer's own cluster in the repository, each change would name its cluster.
+        command.current_dir(std::env::temp_dir());
         command
     }
 

@@ -6,7 +6,7 @@ mod page_files;
 use super::{EXIT_INTERNAL_ERROR, advice, batch::EXIT_INCONCLUSIVE, cli_error, parallel, results, runner::RunCounter};
 use change::{BaselineArgs, RehearsalArgs};
 use cli::{
-    BootstrapArgs, Dependency,
+    BootstrapArgs, Dependency, Intent,
     output::{self, CliError, OutputFormat},
 };
 use deployment_check::{
@@ -320,7 +320,7 @@ pub(super) fn waiver(question: &str, reason: &str) -> Waiver {
 /// Asks a running cluster to describe itself.
 pub(super) fn read_cluster(connection: &BootstrapArgs) -> Result<RunningCluster, CliError> {
     block_on_real(async {
-        let session = connection.connect().await?;
+        let session = connection.connect(Intent::Read).await?;
         let reading = Box::pin(RunningCluster::read(&session.admin));
         session.watch(Dependency::Brokers, async { reading.await.map_err(CliError::from) }).await
     })

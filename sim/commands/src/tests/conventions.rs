@@ -44,8 +44,9 @@ const REFUSED_VERBS: [(&str, &str); 6] = [
 const DISTINCT_VERBS: [&str; 3] = ["gregor schema show", "gregor sim show", "gregor quorum remove"];
 
 /// The heading of each option that several commands inherit.
-const HEADINGS: [(&str, &str); 5] = [
+const HEADINGS: [(&str, &str); 6] = [
     ("bootstrap", CONNECTION_OPTIONS),
+    ("profile", CONNECTION_OPTIONS),
     ("command-config", CONNECTION_OPTIONS),
     ("wait", CONNECTION_OPTIONS),
     ("log", GLOBAL_OPTIONS),

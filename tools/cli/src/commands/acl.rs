@@ -1,6 +1,6 @@
 //! `gregor acl`: creates, lists and deletes ACLs, and explains which rule decides a request.
 
-use super::BootstrapArgs;
+use super::{BootstrapArgs, Intent};
 use crate::{
     acls::{check_operation, exact_filter, parse_operation},
     output::{self, CliError, OutputFormat},
@@ -185,13 +185,20 @@ impl AclArgs {
             }
         };
         block_on_real(async {
-            let session = self.bootstrap.connect().await?;
+            let session = self.bootstrap.connect(self.command.intent()).await?;
             session.watch(dependency, self.command.run(&session, self.output)).await
         })
     }
 }
 
 impl Command {
+    fn intent(&self) -> Intent {
+        match self {
+            Self::List { .. } | Self::Explain(_) => Intent::Read,
+            Self::Create(_) | Self::Delete(_) => Intent::Change,
+        }
+    }
+
     async fn run(self, session: &Session, format: OutputFormat) -> Result<ExitCode, CliError> {
         let admin = &session.admin;
         let acls = match self {

@@ -1,14 +1,20 @@
 //! The options that select the cluster of a command, and the forms in which its addresses may be written.
 
+mod choice;
+
+pub use choice::Intent;
+
 use super::profile;
 use crate::{
     client_config,
     help::CONNECTION_OPTIONS,
+    logging::announce,
     output::CliError,
     properties,
     session::{AddressOrigin, ClusterTarget, Session},
 };
-use administration::{health::is_same_address, schema_registry::RegistryClient};
+use administration::schema_registry::RegistryClient;
+use choice::{KAFKA_VARIABLE, NamedServers, OWN_VARIABLE, ProjectCluster, ServerSource, is_among};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use client::{ConnectionOptions, cluster::ClusterOptions};
 use metadata::config::duration;
@@ -17,11 +23,8 @@ use std::{
     path::{Path, PathBuf},
     time::Duration,
 };
-use supervisor::{ClusterDirectory, DIRECTORY_VARIABLE, DirectoryOrigin, LocalCluster};
+use supervisor::{ClusterDirectory, DATA_DIRECTORY, DEFAULT_BASE_PORT, DIRECTORY_VARIABLE, LocalCluster, PortHolder};
 
-const OWN_VARIABLE: &str = "GREGOR_BOOTSTRAP";
-/// The environment variable from which Kafka clients conventionally take their bootstrap servers.
-const KAFKA_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
 /// The development server listens here. An address without a host or a port gets the missing part.
 const DEFAULT_HOST: &str = "localhost";
 const DEFAULT_PORT: &str = "9092";
@@ -30,11 +33,14 @@ const DEFAULT_PORT: &str = "9092";
 #[derive(clap::Args)]
 #[allow(missing_docs, reason = "see above")]
 pub struct BootstrapArgs {
-    /// Bootstrap servers (default: --command-config, KAFKA_BOOTSTRAP_SERVERS, the local cluster in the directory
-    /// GREGOR_CLUSTER_DIR, the current profile, the cluster in gregor-data/cluster here or above, localhost:9092)
+    /// Bootstrap servers (default: --command-config, the local cluster in the directory GREGOR_CLUSTER_DIR,
+    /// KAFKA_BOOTSTRAP_SERVERS, the current profile, the cluster in gregor-data/cluster here or above, localhost:9092)
     #[arg(long, short, env = OWN_VARIABLE, value_name = "HOST:PORT,..", global = true)]
     #[arg(visible_alias = "bootstrap-server", alias = "bootstrap-servers", help_heading = CONNECTION_OPTIONS)]
     pub(super) bootstrap: Option<String>,
+    /// Connect with this profile of `gregor profile`, whatever the environment names
+    #[arg(long, value_name = "NAME", global = true, help_heading = CONNECTION_OPTIONS)]
+    profile: Option<String>,
     /// Properties file of a Kafka client, with security.protocol and the ssl.* and sasl.* keys
     /// (default: GREGOR_COMMAND_CONFIG, or the file of the current profile or the local cluster)
     #[arg(long, value_name = "FILE", global = true, help_heading = CONNECTION_OPTIONS)]
@@ -49,76 +55,86 @@ impl BootstrapArgs {
     /// Returns the options of a command line that has none of them.
     pub(super) fn from_environment() -> Self {
         let bootstrap = std::env::var(OWN_VARIABLE).ok().filter(|servers| !servers.is_empty());
-        Self { bootstrap, command_config: None, wait: None }
+        Self { bootstrap, profile: None, command_config: None, wait: None }
     }
 
     /// Returns whether an option or `GREGOR_BOOTSTRAP` names a cluster.
     pub fn names_cluster(&self) -> bool {
-        self.bootstrap.is_some() || self.command_config.is_some()
+        self.bootstrap.is_some() || self.profile.is_some() || self.command_config.is_some()
+    }
+
+    /// Returns whether `--bootstrap` or `--profile` is on the command line.
+    pub(super) fn has_cluster_option(&self) -> bool {
+        self.profile.is_some() || self.has_bootstrap_option()
+    }
+
+    /// The parsed option does not distinguish the command line from `GREGOR_BOOTSTRAP`.
+    fn has_bootstrap_option(&self) -> bool {
+        let is_bootstrap = |argument: &[u8]| argument.starts_with(b"--bootstrap") || argument.starts_with(b"-b");
+        self.bootstrap.is_some()
+            && (self.bootstrap != std::env::var(OWN_VARIABLE).ok()
+                || std::env::args_os().skip(1).any(|argument| is_bootstrap(argument.as_encoded_bytes())))
     }
 
     /// Connects to the cluster that [`Self::target`] selects.
     ///
     /// # Errors
     /// The options are invalid, or no bootstrap server responds.
-    pub async fn connect(&self) -> Result<Session, CliError> {
-        Box::pin(Session::connect(self.target()?)).await
+    pub async fn connect(&self, intent: Intent) -> Result<Session, CliError> {
+        Box::pin(Session::connect(self.target(intent)?)).await
     }
 
-    /// Selects the cluster. No connection is opened yet.
+    /// Selects the cluster, and names it on standard error if the user may expect another. No connection is opened yet.
     ///
-    /// The bootstrap servers come from the option, the file of `--command-config`, the environment, the current
-    /// profile, the local cluster or the default, in that order. A file that the command line does not name applies
-    /// only together with its servers, so that its password is never sent to another cluster.
+    /// The bootstrap servers come from `--profile`, `--bootstrap` or its variable, the file of `--command-config`, the
+    /// directory in the environment, the rest of the environment, the current profile, the project's local cluster or
+    /// the default, in that order. A file that the command line does not name applies only together with its servers,
+    /// so that its password is never sent to another cluster.
     ///
     /// # Errors
     /// An address is invalid. The profiles or the client's properties cannot be read, or are invalid. It is unclear
-    /// whether the profile's file or the environment's applies. The environment's file is for other servers, or its
-    /// directory has no cluster. The local cluster that would be used belongs to another user.
-    pub fn target(&self) -> Result<ClusterTarget, CliError> {
-        let inherited = std::env::var_os(client_config::FILE_VARIABLE).filter(|path| !path.is_empty());
-        let inherited = inherited.map(PathBuf::from).filter(|_| self.command_config.is_none());
-        let mut file = self.command_config.clone().or(inherited.clone());
-        let mut named = self.named_servers(file.as_deref())?;
-        let directory = ClusterDirectory::find(None);
-        let names_folder = directory.as_ref().is_ok_and(|directory| directory.origin == DirectoryOrigin::Variable);
-        if named.is_none()
-            && !names_folder
-            && let Some(profile) = profile::current()?
-        {
-            if inherited.is_some() {
-                return Err(CliError::new(format!(
-                    "{} names a file without bootstrap.servers, and a profile is current: unset the variable, or give \
-                     --bootstrap or --command-config",
-                    client_config::FILE_VARIABLE
-                )));
-            }
-            named = Some((profile.bootstrap, AddressOrigin::Setting("the current profile")));
-            file = file.or(profile.command_config);
-        }
+    /// which cluster to change, or whether the profile's file or the environment's applies. The environment's file is
+    /// for other servers, or its directory has no cluster. The local cluster that would be used belongs to another user.
+    pub fn target(&self, intent: Intent) -> Result<ClusterTarget, CliError> {
         // A command that names its servers needs no local cluster, so this is not an error yet.
-        let local = directory.and_then(|directory| match names_folder || LocalCluster::exists(&directory.path) {
-            true => LocalCluster::open(&directory.existing()?).map(Some),
-            false => Ok(None),
-        });
-        let default = format!("{DEFAULT_HOST}:{DEFAULT_PORT}");
-        let (servers, origin, local) = match named {
-            Some((text, origin)) => {
-                let servers = parse_servers(&text, origin)?;
-                check_inherited_file(inherited.as_deref(), &servers)?;
-                let is_named = |local: &LocalCluster| servers.iter().any(|server| is_among(server, &local.bootstrap()));
-                let local = local.ok().flatten().filter(is_named);
-                (servers, origin, local)
+        let local = ClusterDirectory::find(None).and_then(|directory| {
+            match names_folder() || LocalCluster::exists(&directory.path) {
+                true => LocalCluster::open(&directory.existing()?).map(Some),
+                false => Ok(None),
             }
-            None => match local? {
-                Some(local) if names_folder || local.is_running() || !is_among(&default, &local.bootstrap()) => {
-                    file = file.or(local.security().client_file());
-                    (local.bootstrap(), AddressOrigin::Directory, Some(local))
-                }
-                // The development server may have taken over the port of a stopped cluster.
-                stopped => (vec![default], AddressOrigin::Default, stopped),
-            },
+        });
+        let named = match self.named_servers()? {
+            Some(named) => Some(named),
+            None => self.current_profile()?,
         };
+        let Some((named, file)) = named else { return self.unnamed_target(local?) };
+
+        let local = local.ok().flatten();
+        if let Some(notice) = named.admit(intent, project_cluster(local.as_ref()).as_ref())? {
+            announce(tracing::Level::INFO, &notice);
+        }
+        let local = local.filter(|local| named.servers.iter().any(|server| is_among(server, &local.bootstrap())));
+        let options = client_options(named.servers, file.as_deref())?;
+        Ok(ClusterTarget { options, client_file: file, origin: named.source.origin(), local, wait: self.wait })
+    }
+
+    /// Selects the local cluster, or else the default address.
+    fn unnamed_target(&self, local: Option<LocalCluster>) -> Result<ClusterTarget, CliError> {
+        let mut file = self.command_config.clone();
+        let mut inherited = self.inherited_file();
+        let default = default_address();
+        let (servers, origin, local) = match local {
+            Some(local) if names_folder() || local.is_running() || !is_among(&default, &local.bootstrap()) => {
+                if is_for_other_servers(inherited.as_deref(), &local.bootstrap())? {
+                    inherited = None;
+                }
+                file = file.or(inherited.take()).or(local.security().client_file());
+                (local.bootstrap(), AddressOrigin::Directory, Some(local))
+            }
+            // The development server may have taken over the port of a stopped cluster.
+            stopped => (vec![default], AddressOrigin::Default, stopped),
+        };
+        let file = file.or(inherited);
         let options = client_options(servers, file.as_deref())?;
         Ok(ClusterTarget { options, client_file: file, origin, local, wait: self.wait })
     }
@@ -139,33 +155,109 @@ impl BootstrapArgs {
     /// # Errors
     /// An address is invalid, or is not a broker of the cluster in the directory.
     pub fn require_local(&self, folder: &Path) -> Result<(), CliError> {
-        let Some((text, origin)) = self.named_servers(self.command_config.as_deref())? else { return Ok(()) };
+        let Some((named, _)) = self.named_servers()? else { return Ok(()) };
         let own = if LocalCluster::exists(folder) { LocalCluster::open(folder)?.bootstrap() } else { Vec::new() };
-        match parse_servers(&text, origin)?.into_iter().find(|server| !is_among(server, &own)) {
+        match named.servers.iter().find(|server| !is_among(server, &own)) {
             None => Ok(()),
             Some(other) => Err(CliError::usage(format!(
                 "{other} is not a broker of the local cluster in {}, to which --dir and the faults apply{}",
                 folder.display(),
-                origin.remark()
+                named.source.origin().remark()
             ))),
         }
     }
 
     /// Returns the servers that the command line, the client's properties or the environment name.
-    fn named_servers(&self, file: Option<&Path>) -> Result<Option<(String, AddressOrigin)>, CliError> {
-        let is_inherited = self.bootstrap == std::env::var(OWN_VARIABLE).ok();
-        let candidates = [
-            (
-                self.bootstrap.clone(),
-                if is_inherited { AddressOrigin::Setting(OWN_VARIABLE) } else { AddressOrigin::CommandLine },
-            ),
-            (servers_in(file)?, AddressOrigin::Setting("the client's properties file")),
-            (std::env::var(KAFKA_VARIABLE).ok(), AddressOrigin::Setting(KAFKA_VARIABLE)),
+    fn named_servers(&self) -> Result<Option<ServersAndFile>, CliError> {
+        if let Some(name) = &self.profile {
+            if self.has_bootstrap_option() {
+                return Err(CliError::usage(
+                    "--profile and --bootstrap both select a cluster: specify only one of them",
+                ));
+            }
+            return self.with_profile(profile::existing(name)?, ServerSource::ProfileOption(name.clone())).map(Some);
+        }
+
+        let inherited = self.inherited_file();
+        let source =
+            if self.has_bootstrap_option() { ServerSource::BootstrapOption } else { ServerSource::OwnVariable };
+        let mut candidates = vec![
+            (self.bootstrap.clone(), source),
+            (servers_in(self.command_config.as_deref())?, ServerSource::FileOption),
         ];
+        if !names_folder() {
+            if let Some(file) = &inherited {
+                candidates.push((servers_in(Some(file))?, ServerSource::InheritedFile(file.clone())));
+            }
+            candidates.push((std::env::var(KAFKA_VARIABLE).ok(), ServerSource::KafkaVariable));
+        }
+        let mut set = candidates.into_iter().filter_map(|(text, source)| Some((text?, source)));
         // An empty `-b "$SERVERS"` must not select another cluster.
-        let mut set = candidates.into_iter().filter_map(|(text, origin)| Some((text?, origin)));
-        Ok(set.find(|(text, origin)| *origin == AddressOrigin::CommandLine || !text.trim().is_empty()))
+        let first = set.find(|(text, source)| *source == ServerSource::BootstrapOption || !text.trim().is_empty());
+        let Some((text, source)) = first else { return Ok(None) };
+
+        let servers = parse_servers(&text, source.origin())?;
+        if is_for_other_servers(inherited.as_deref(), &servers)? {
+            return Err(CliError::usage(format!(
+                "{} names a file for other servers than {}: unset the variable, or give --command-config",
+                client_config::FILE_VARIABLE,
+                servers.join(",")
+            )));
+        }
+        Ok(Some((NamedServers { servers, source }, self.command_config.clone().or(inherited))))
     }
+
+    /// Returns the servers of the current profile, unless the environment names a local cluster.
+    fn current_profile(&self) -> Result<Option<ServersAndFile>, CliError> {
+        if names_folder() {
+            return Ok(None);
+        }
+        let Some((name, entry)) = profile::current()? else { return Ok(None) };
+        if self.inherited_file().is_some() {
+            return Err(CliError::new(format!(
+                "{} names a file without bootstrap.servers, and a profile is current: unset the variable, or give \
+                 --bootstrap or --command-config",
+                client_config::FILE_VARIABLE
+            )));
+        }
+        self.with_profile(entry, ServerSource::CurrentProfile(name)).map(Some)
+    }
+
+    fn with_profile(&self, entry: profile::ProfileEntry, source: ServerSource) -> Result<ServersAndFile, CliError> {
+        let servers = parse_servers(&entry.bootstrap, source.origin())?;
+        Ok((NamedServers { servers, source }, self.command_config.clone().or(entry.command_config)))
+    }
+
+    /// Returns the client's properties that the environment names, unless the command line names others.
+    fn inherited_file(&self) -> Option<PathBuf> {
+        let path = std::env::var_os(client_config::FILE_VARIABLE).filter(|path| !path.is_empty());
+        path.map(PathBuf::from).filter(|_| self.command_config.is_none())
+    }
+}
+
+/// Bootstrap servers, and the client's properties that go with them.
+type ServersAndFile = (NamedServers, Option<PathBuf>);
+
+fn default_address() -> String {
+    format!("{DEFAULT_HOST}:{DEFAULT_PORT}")
+}
+
+/// Returns whether the environment names the directory of a local cluster.
+fn names_folder() -> bool {
+    std::env::var_os(DIRECTORY_VARIABLE).is_some_and(|path| !path.is_empty())
+}
+
+/// Returns the local cluster if it runs, or else the development server if it runs in the working directory or above.
+fn project_cluster(local: Option<&LocalCluster>) -> Option<ProjectCluster> {
+    if let Some(local) = local.filter(|local| local.is_running()) {
+        return Some(ProjectCluster { servers: local.bootstrap(), folder: Some(local.folder().to_owned()) });
+    }
+
+    let current = std::env::current_dir().ok()?;
+    // The search among the processes is slow, and outside a project it finds nothing.
+    let project = current.ancestors().find(|project| project.join(DATA_DIRECTORY).is_dir())?;
+    let PortHolder::DevelopmentServer { directory, .. } = PortHolder::find(DEFAULT_BASE_PORT)? else { return None };
+    (directory == project).then(|| ProjectCluster { servers: vec![default_address()], folder: None })
 }
 
 /// Returns the advice for a user who has given the `--dir` of `gregor cluster` to a command that has
@@ -192,22 +284,11 @@ pub(super) fn servers_in(file: Option<&Path>) -> Result<Option<String>, CliError
     Ok(last.map(|(_, servers)| servers).filter(|servers| !servers.trim().is_empty()))
 }
 
-/// Fails if the file that the environment names is meant for other servers.
-fn check_inherited_file(file: Option<&Path>, servers: &[String]) -> Result<(), CliError> {
-    let Some(text) = servers_in(file)? else { return Ok(()) };
+/// Returns whether a client's properties have bootstrap servers, and none of them is among `servers`.
+fn is_for_other_servers(file: Option<&Path>, servers: &[String]) -> Result<bool, CliError> {
+    let Some(text) = servers_in(file)? else { return Ok(false) };
     let own = parse_addresses(&text).unwrap_or_default();
-    if servers.iter().any(|server| is_among(server, &own)) {
-        return Ok(());
-    }
-    Err(CliError::usage(format!(
-        "{} names a file for other servers than {}: unset the variable, or give --command-config",
-        client_config::FILE_VARIABLE,
-        servers.join(",")
-    )))
-}
-
-fn is_among(address: &str, servers: &[String]) -> bool {
-    servers.iter().any(|server| is_same_address(server, address))
+    Ok(!servers.iter().any(|server| is_among(server, &own)))
 }
 
 fn parse_servers(text: &str, origin: AddressOrigin) -> Result<Vec<String>, CliError> {

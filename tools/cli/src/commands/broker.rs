@@ -2,7 +2,7 @@
 //! works on Apache Kafka too.
 
 use super::{
-    BootstrapArgs,
+    BootstrapArgs, Intent,
     moves::{self, MoveArgs},
     topic,
 };
@@ -66,7 +66,7 @@ impl BrokerArgs {
     /// Runs the selected `gregor broker` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
-            let session = self.bootstrap.connect().await?;
+            let session = self.bootstrap.connect(self.command.intent()).await?;
             Box::pin(self.command.run(&session, self.output)).await
         })?;
         Ok(ExitCode::SUCCESS)
@@ -74,6 +74,14 @@ impl BrokerArgs {
 }
 
 impl Command {
+    fn intent(&self) -> Intent {
+        match self {
+            Self::List => Intent::Read,
+            Self::Drain { options, .. } | Self::Rebalance(options) => Intent::change_if(options.execute),
+            Self::Unregister { .. } => Intent::Change,
+        }
+    }
+
     async fn run(self, session: &Session, format: OutputFormat) -> Result<(), CliError> {
         let (drained, scope, options) = match self {
             Self::List => return session.watch(Dependency::Brokers, list(session, format)).await,

@@ -1,7 +1,7 @@
 //! `gregor config`: describes and alters the dynamic configuration of topics, brokers and groups, and shows the
 //! configuration that a node would start with.
 
-use super::{BootstrapArgs, server, with_session};
+use super::{BootstrapArgs, Intent, server, with_session};
 use crate::environment;
 use crate::output::{self, CliError, OutputFormat};
 use crate::session::{Dependency, Session};
@@ -127,13 +127,13 @@ impl ConfigArgs {
         let bootstrap = &self.bootstrap;
         let format = self.output;
         let change = |target: ConfigResourceArgs, changes| {
-            with_session(bootstrap, Dependency::Controller, async |it| {
+            with_session(bootstrap, Intent::Change, Dependency::Controller, async |it| {
                 alter(it, target.resource(), changes, format).await
             })
         };
         match self.command {
             Command::Describe { target, all } => {
-                with_session(bootstrap, Dependency::Brokers, async |it| {
+                with_session(bootstrap, Intent::Read, Dependency::Brokers, async |it| {
                     describe(it, target.resource(), all, format).await
                 })?;
             }
@@ -146,9 +146,9 @@ impl ConfigArgs {
             Command::Preview { config, overrides, all, ignored, dynamic, verbose } => {
                 let properties = server::load(Some(&config), &overrides)?;
                 let dynamic_configs = match dynamic {
-                    true => {
-                        with_session(bootstrap, Dependency::Brokers, async |it| dynamic_configs(it, &properties).await)?
-                    }
+                    true => with_session(bootstrap, Intent::Read, Dependency::Brokers, async |it| {
+                        dynamic_configs(it, &properties).await
+                    })?,
                     false => SortedMap::new(),
                 };
                 warn_about_unused(&properties);

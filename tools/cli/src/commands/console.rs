@@ -1,6 +1,6 @@
 //! `gregor console`, and the consoles of the development server and of a local cluster.
 
-use super::BootstrapArgs;
+use super::{BootstrapArgs, Intent};
 use crate::{
     health,
     output::CliError,
@@ -50,8 +50,9 @@ pub struct ConsoleArgs {
 impl ConsoleArgs {
     /// Serves the console until Ctrl-C. It needs no broker to start, and shows why it cannot reach one.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let target = self.bootstrap.target()?;
-        let registry = self.registry.locate(&target)?;
+        let intent = Intent::change_if(!self.read_only);
+        let target = self.bootstrap.target(intent)?;
+        let registry = self.registry.locate_for(intent, &target)?;
         block_on_real(async {
             let listener = match self.port {
                 Some(port) => console::listen(port).await.map_err(|error| {

@@ -4,7 +4,7 @@ mod printer;
 mod share_group;
 mod stalls;
 
-use super::BootstrapArgs;
+use super::{BootstrapArgs, Intent};
 use crate::{
     committer::OffsetCommitter,
     logging::announce,
@@ -247,7 +247,8 @@ impl ConsumeArgs {
         }
 
         let result = block_on_real(async {
-            let session = self.bootstrap.connect().await?;
+            let is_member = self.group.is_some() || self.share_group.is_some();
+            let session = self.bootstrap.connect(Intent::change_if(is_member)).await?;
             let partition = self.partition.map(PartitionIndex);
             session.watch(self.dependency(), session.require_topic(&self.topic, partition)).await?;
             match (&self.group, &self.share_group) {

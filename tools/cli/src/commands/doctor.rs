@@ -1,7 +1,7 @@
 //! `gregor doctor`: checks any cluster from the client's host. Connects to every advertised address, and reports a
 //! missing controller and the partitions that lack a leader or replicas, or are damaged.
 
-use super::BootstrapArgs;
+use super::{BootstrapArgs, Intent};
 use crate::{
     health::{self, REPORT_TIMEOUT},
     output::{self, CliError, OutputFormat},
@@ -39,7 +39,7 @@ pub struct DoctorArgs {
 impl DoctorArgs {
     /// Runs the checks, and exits with [`health::exit_code`].
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let health = block_on_real(survey(&self.bootstrap.target()?));
+        let health = block_on_real(survey(&self.bootstrap.target(Intent::Read)?));
         let others = health.bootstrap.iter().filter(|it| health.brokers.values().all(|one| one.address != it.address));
         let brokers = health.brokers.iter().map(|(id, probe)| row(probe, Some(*id)));
         let rows: Vec<_> = others.map(|probe| row(probe, None)).chain(brokers).collect();

@@ -4,7 +4,7 @@ mod describe;
 mod rebalances;
 mod reset;
 
-use super::BootstrapArgs;
+use super::{BootstrapArgs, Intent};
 use crate::{
     output::{self, CliError, OutputFormat},
     session::{Access, Dependency, did_you_mean},
@@ -97,7 +97,7 @@ impl GroupArgs {
     /// Runs the selected `gregor group` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
-            let session = self.bootstrap.connect().await?;
+            let session = self.bootstrap.connect(self.command.intent()).await?;
             let groups = ConsumerGroupService::new(session.options(), session.timeout);
             let format = self.output;
             let dependency = self.command.dependency();
@@ -119,6 +119,14 @@ impl GroupArgs {
 }
 
 impl Command {
+    fn intent(&self) -> Intent {
+        match self {
+            Self::List { .. } | Self::Describe(_) => Intent::Read,
+            Self::ResetOffsets(reset) => Intent::change_if(reset.execute),
+            Self::Delete { .. } | Self::DeleteOffsets { .. } => Intent::Change,
+        }
+    }
+
     fn dependency(&self) -> Dependency {
         match self {
             Self::List { .. } => Dependency::Brokers,

@@ -2,7 +2,7 @@
 
 mod report;
 
-use super::{BootstrapArgs, bootstrap, profile, topic::pair};
+use super::{BootstrapArgs, Intent, bootstrap, profile, topic::pair};
 use crate::{
     output::{self, CliError, OutputFormat, counted},
     session::{AddressOrigin, ClusterTarget, Session, WaitNotice},
@@ -189,7 +189,7 @@ impl CreationArgs {
 impl MirrorArgs {
     /// Runs the selected `gregor mirror` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let target = self.bootstrap.target()?;
+        let target = self.bootstrap.target(Intent::Change)?;
         block_on_real(Box::pin(self.command.run(target)))?;
         Ok(ExitCode::SUCCESS)
     }

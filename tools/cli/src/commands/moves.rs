@@ -28,7 +28,7 @@ const BRIEF_COPY_BYTES: u64 = 1 << 20;
 pub struct MoveArgs {
     /// Move the replicas, and wait until that is done; after an interruption, run the command again
     #[arg(long)]
-    execute: bool,
+    pub(super) execute: bool,
     /// Bytes per second that each broker may send and receive for the moves, such as 50MB, or none (default: the rate
     /// of an interrupted run, or none)
     #[arg(long, value_name = "RATE", value_parser = placement::parse_rate)]

@@ -2,7 +2,7 @@
 
 mod transactional;
 
-use super::BootstrapArgs;
+use super::{BootstrapArgs, Intent};
 use crate::{
     deliveries::DeliveryReporter,
     logging::announce,
@@ -101,7 +101,7 @@ impl ProduceArgs {
             other => return Err(CliError::usage(format!("invalid --acks value '{other}': expected 0, 1 or all"))),
         };
         block_on_real(async move {
-            let session = self.bootstrap.connect().await?;
+            let session = self.bootstrap.connect(Intent::Change).await?;
             let partition = self.partition.map(PartitionIndex);
             session.watch(Dependency::Read(self.topic.clone(), partition), self.check_topic(&session)).await?;
             self.load_schemas(&session).await?;

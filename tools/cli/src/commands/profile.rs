@@ -17,7 +17,7 @@ const FILE: &str = "config.toml";
 #[command(
     after_help = "Examples:\n  gregor profile set prod --bootstrap broker-1.example:9092,broker-2.example:9092\n  gregor \
          profile set secure --bootstrap broker-1.example:9094 --command-config client.properties\n  gregor \
-         profile use prod"
+         profile use prod\n  gregor profile use --none"
 )]
 pub struct ProfileArgs {
     #[command(subcommand)]
@@ -40,7 +40,11 @@ enum Command {
     /// Select the profile that commands use
     Use {
         /// Profile name
-        name: String,
+        #[arg(required_unless_present = "none")]
+        name: Option<String>,
+        /// Select no profile, so that commands use the local cluster unless they have --profile
+        #[arg(long, conflicts_with = "name")]
+        none: bool,
     },
     /// List the profiles; an asterisk marks the current one
     List {
@@ -74,13 +78,13 @@ struct Profiles {
     profile: SortedMap<String, ProfileEntry>,
 }
 
-/// Returns the current profile, if there is one.
+/// Returns the current profile and its name, if there is one.
 ///
 /// # Errors
 /// Fails if the profiles file cannot be read or parsed.
-pub fn current() -> Result<Option<ProfileEntry>, CliError> {
-    let profiles = Profiles::load()?;
-    Ok(profiles.current.and_then(|name| profiles.profile.get(&name).cloned()))
+pub fn current() -> Result<Option<(String, ProfileEntry)>, CliError> {
+    let mut profiles = Profiles::load()?;
+    Ok(profiles.current.and_then(|name| profiles.profile.remove(&name).map(|entry| (name, entry))))
 }
 
 /// Returns the profile with this name, if there is one.
@@ -89,6 +93,18 @@ pub fn current() -> Result<Option<ProfileEntry>, CliError> {
 /// Fails if the profiles file cannot be read or parsed.
 pub fn named(name: &str) -> Result<Option<ProfileEntry>, CliError> {
     Ok(Profiles::load()?.profile.remove(name))
+}
+
+/// Returns the profile with this name.
+///
+/// # Errors
+/// There is none, or the profiles file cannot be read or parsed.
+pub fn existing(name: &str) -> Result<ProfileEntry, CliError> {
+    named(name)?.ok_or_else(|| unknown(name))
+}
+
+fn unknown(name: &str) -> CliError {
+    CliError::usage(format!("profile {name} does not exist: see `gregor profile list`"))
 }
 
 fn config_dir() -> Option<PathBuf> {
@@ -121,9 +137,7 @@ impl Profiles {
     fn apply(&mut self, command: &Command) -> Result<String, CliError> {
         let check_exists = |profiles: &Self, name: &str| {
             let exists = profiles.profile.contains_key(name);
-            exists
-                .then_some(())
-                .ok_or_else(|| CliError::usage(format!("profile {name} does not exist: see `gregor profile list`")))
+            exists.then_some(()).ok_or_else(|| unknown(name))
         };
         match command {
             Command::Set { name, bootstrap, command_config } => {
@@ -134,7 +148,11 @@ impl Profiles {
                 let current = self.current.get_or_insert_with(|| name.clone());
                 Ok(format!("set profile {name} to {bootstrap}; the current profile is {current}"))
             }
-            Command::Use { name } => {
+            Command::Use { name: None, .. } => {
+                self.current = None;
+                Ok("no profile is current".to_owned())
+            }
+            Command::Use { name: Some(name), .. } => {
                 check_exists(self, name)?;
                 self.current = Some(name.clone());
                 Ok(format!("switched to profile {name}"))
@@ -184,10 +202,10 @@ mod tests {
             profiles.apply(&set(name)).expect("the command succeeds");
         }
         assert_eq!(profiles.current.as_deref(), Some("prod"));
-        profiles.apply(&Command::Use { name: "test".into() }).expect("the command succeeds");
+        profiles.apply(&Command::Use { name: Some("test".into()), none: false }).expect("the command succeeds");
         let text = toml::to_string(&profiles).expect("TOML");
         assert_eq!(toml::from_str::<Profiles>(&text).expect("the TOML parses"), profiles);
-        assert!(profiles.apply(&Command::Use { name: "none".into() }).is_err());
+        assert!(profiles.apply(&Command::Use { name: Some("none".into()), none: false }).is_err());
         profiles.apply(&Command::Delete { name: "test".into() }).expect("the command succeeds");
         assert_eq!((profiles.current, profiles.profile.len()), (None, 1));
     }

@@ -1,6 +1,6 @@
 //! `gregor quorum`: shows the controller quorum and changes its voters (KIP-853), like `kafka-metadata-quorum`.
 
-use super::{ADMIN_TIMEOUT, BootstrapArgs, bootstrap};
+use super::{ADMIN_TIMEOUT, BootstrapArgs, Intent, bootstrap};
 use crate::{
     help::CONNECTION_OPTIONS,
     output::{self, CliError, OutputFormat, comma_list},
@@ -31,6 +31,7 @@ pub struct QuorumArgs {
     bootstrap: BootstrapArgs,
     /// Controllers to connect to, instead of brokers
     #[arg(long, value_name = "HOST:PORT,..", global = true, help_heading = CONNECTION_OPTIONS)]
+    #[arg(conflicts_with = "profile")]
     bootstrap_controller: Option<String>,
     /// Output format
     #[arg(long, short, value_enum, default_value = "table", global = true)]
@@ -74,7 +75,7 @@ impl QuorumArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         let quorum = block_on_real(async {
             let Some(controllers) = &self.bootstrap_controller else {
-                let session = self.bootstrap.connect().await?;
+                let session = self.bootstrap.connect(self.command.intent()).await?;
                 return session.watch(Dependency::Controller, self.command.run(&session.admin)).await;
             };
             let controllers = bootstrap::parse_addresses(controllers).map_err(CliError::usage)?;
@@ -90,6 +91,14 @@ impl QuorumArgs {
 }
 
 impl Command {
+    fn intent(&self) -> Intent {
+        match self {
+            Self::Describe => Intent::Read,
+            Self::Upgrade { execute } => Intent::change_if(*execute),
+            Self::Add { .. } | Self::Remove { .. } => Intent::Change,
+        }
+    }
+
     async fn run(self, admin: &Admin) -> Result<QuorumDescription, CliError> {
         let node_id = |id: u32| BrokerId(i32::try_from(id).unwrap_or(i32::MAX));
         match self {

@@ -1,6 +1,6 @@
 //! `gregor quota`: the quotas of users, client ids and IP addresses (KIP-546).
 
-use super::{BootstrapArgs, user::user_name, with_session};
+use super::{BootstrapArgs, Intent, user::user_name, with_session};
 use crate::{
     output::{self, CliError, OutputFormat},
     session::Dependency,
@@ -114,12 +114,14 @@ impl QuotaArgs {
         let bootstrap = &self.bootstrap;
         let format = self.output;
         let change = |entity: QuotaEntityArgs, changes: Vec<(&str, Option<f64>)>| {
-            with_session(bootstrap, Dependency::Controller, async |it| {
+            with_session(bootstrap, Intent::Change, Dependency::Controller, async |it| {
                 alter(&it.admin, &entity.parts(), &changes, format).await
             })
         };
         match self.command {
-            Command::List => with_session(bootstrap, Dependency::Brokers, async |it| list(&it.admin, format).await),
+            Command::List => {
+                with_session(bootstrap, Intent::Read, Dependency::Brokers, async |it| list(&it.admin, format).await)
+            }
             Command::Set { quotas, entity } => {
                 change(entity, quotas.into_iter().map(|(key, value)| (key, Some(value))).collect())
             }

@@ -2,7 +2,7 @@
 //! started them.
 
 use super::{
-    BootstrapArgs,
+    BootstrapArgs, Intent,
     moves::{self, placement_session},
 };
 use crate::{
@@ -58,7 +58,7 @@ impl ReassignmentArgs {
     /// Runs the selected `gregor reassignment` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
-            let session = self.bootstrap.connect().await?;
+            let session = self.bootstrap.connect(self.command.intent()).await?;
             let survey = moves::survey(&session).await?;
             let work = async {
                 match self.command {
@@ -70,6 +70,15 @@ impl ReassignmentArgs {
             session.watch(Dependency::Controller, Box::pin(work)).await
         })?;
         Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl Command {
+    fn intent(&self) -> Intent {
+        match self {
+            Self::List => Intent::Read,
+            Self::Throttle { .. } | Self::Cancel { .. } => Intent::Change,
+        }
     }
 }
 

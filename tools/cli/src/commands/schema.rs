@@ -1,6 +1,6 @@
 //! `gregor schema`: the subjects and versions of any schema registry with Confluent's REST API.
 
-use super::BootstrapArgs;
+use super::{BootstrapArgs, Intent};
 use crate::{
     output::{self, CliError, OutputFormat},
     properties,
@@ -107,8 +107,9 @@ impl SchemaArgs {
     }
 
     async fn connect(&self) -> Result<RegistryClient, CliError> {
-        let target = self.bootstrap.target()?;
-        let location = self.registry.locate(&target)?;
+        let intent = if self.registry.is_given() { Intent::Settings } else { self.command.intent() };
+        let target = self.bootstrap.target(intent)?;
+        let location = self.registry.locate_for(intent, &target)?;
         // A job in CI may reach the registry and no broker.
         if let RegistryLocation::Named(registry) = location {
             return Ok(registry);
@@ -120,6 +121,13 @@ impl SchemaArgs {
 }
 
 impl Command {
+    fn intent(&self) -> Intent {
+        match self {
+            Self::List { .. } | Self::Show { .. } | Self::Check(_) | Self::Diff { .. } => Intent::Read,
+            Self::Register(_) | Self::Delete { .. } => Intent::Change,
+        }
+    }
+
     fn run(self, registry: &RegistryClient, format: OutputFormat) -> Result<(), CliError> {
         match self {
             Self::List { subject: None } => list_subjects(registry, format),

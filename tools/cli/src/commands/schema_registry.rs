@@ -1,6 +1,6 @@
 //! `gregor schema-registry`, and the registry of the development server.
 
-use super::BootstrapArgs;
+use super::{BootstrapArgs, Intent};
 use crate::{client_config, output::CliError};
 use registry::{DEFAULT_PORT, Registry, URL_VARIABLE};
 use runtime::{
@@ -42,7 +42,7 @@ pub struct SchemaRegistryArgs {
 impl SchemaRegistryArgs {
     /// Serves the registry until Ctrl-C. It needs no broker to start, and its responses say why it cannot reach one.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let client = self.bootstrap.target()?.options;
+        let client = self.bootstrap.target(Intent::Change)?.options;
         let given = self.password_file.as_deref().map(read_password).transpose()?;
         block_on_real(async {
             let address = SocketAddr::new(self.listen_address, self.port).to_string();

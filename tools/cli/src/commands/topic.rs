@@ -5,7 +5,7 @@ mod restore;
 mod tiers;
 
 use super::{
-    BootstrapArgs,
+    BootstrapArgs, Intent,
     moves::MoveArgs,
     partition_table::{InternalTopics, is_internal},
 };
@@ -146,7 +146,7 @@ impl TopicArgs {
     /// Runs the selected `gregor topic` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
-            let session = self.bootstrap.connect().await?;
+            let session = self.bootstrap.connect(self.command.intent()).await?;
             let dependency = self.command.dependency();
             let work = Box::pin(self.command.run(&session, self.output));
             match dependency {
@@ -159,6 +159,22 @@ impl TopicArgs {
 }
 
 impl Command {
+    fn intent(&self) -> Intent {
+        match self {
+            Self::List { .. } | Self::Describe { .. } => Intent::Read,
+            Self::Alter { partitions: None, options, .. } | Self::Reassign { options, .. } => {
+                Intent::change_if(options.execute)
+            }
+            Self::Repair(repair) => Intent::change_if(repair.accept_data_loss),
+            Self::Restore(restore) => Intent::change_if(restore.name.is_some()),
+            Self::Create { .. }
+            | Self::Alter { .. }
+            | Self::Elect { .. }
+            | Self::DeleteRecords { .. }
+            | Self::Delete { .. } => Intent::Change,
+        }
+    }
+
     /// Returns `None` for a command that says itself what it waits for.
     fn dependency(&self) -> Option<Dependency> {
         Some(match self {

@@ -1,6 +1,6 @@
 //! `gregor transaction`: transaction administration, the equivalent of `kafka-transactions`.
 
-use super::BootstrapArgs;
+use super::{BootstrapArgs, Intent};
 use crate::{
     output::{self, ChangeReport, CliError, OutputFormat},
     session::{Access, Dependency, Session, did_you_mean},
@@ -117,7 +117,7 @@ impl TransactionArgs {
     /// Runs the selected `gregor transaction` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
         block_on_real(async move {
-            let session = self.bootstrap.connect().await?;
+            let session = self.bootstrap.connect(self.command.intent()).await?;
             session.watch(self.command.dependency(), self.command.run(&session, self.output)).await
         })?;
         Ok(ExitCode::SUCCESS)
@@ -125,6 +125,13 @@ impl TransactionArgs {
 }
 
 impl Command {
+    fn intent(&self) -> Intent {
+        match self {
+            Self::List { .. } | Self::Describe { .. } | Self::FindHanging { .. } => Intent::Read,
+            Self::Abort(_) => Intent::Change,
+        }
+    }
+
     fn dependency(&self) -> Dependency {
         match self {
             Self::List { .. } => Dependency::Brokers,

@@ -2,7 +2,7 @@
 //!
 //! A password is never an argument, which other users of the host could read.
 
-use super::{BootstrapArgs, with_session};
+use super::{BootstrapArgs, Intent, with_session};
 use crate::{
     output::{self, ChangeReport, CliError, OutputFormat},
     session::{Dependency, did_you_mean},
@@ -85,14 +85,14 @@ impl UserArgs {
         let format = self.output;
         let report = match self.command {
             Command::List => {
-                with_session(bootstrap, Dependency::Brokers, async |it| list(&it.admin, format).await)?;
+                with_session(bootstrap, Intent::Read, Dependency::Brokers, async |it| list(&it.admin, format).await)?;
                 return Ok(ExitCode::SUCCESS);
             }
             Command::Create { login, mechanism, iterations } => {
                 let name = &login.name;
                 let password = login.password()?;
                 let mechanisms = ScramMechanism::VALUES.into_iter().filter(|it| mechanism.is_none_or(|one| one == *it));
-                with_session(bootstrap, Dependency::Controller, async |it| {
+                with_session(bootstrap, Intent::Change, Dependency::Controller, async |it| {
                     if !it.admin.describe_user_scram_credentials(Some(name)).await?.is_empty() {
                         return Err(CliError::new(format!("user {name} exists: use `gregor user set-password`")));
                     }
@@ -103,13 +103,13 @@ impl UserArgs {
             Command::SetPassword(login) => {
                 let name = &login.name;
                 let password = login.password()?;
-                with_session(bootstrap, Dependency::Controller, async |it| {
+                with_session(bootstrap, Intent::Change, Dependency::Controller, async |it| {
                     alter(&it.admin, name, credentials(&it.admin, name).await?, Some(&password)).await
                 })?;
                 login.report("changed the password of user", &password)
             }
             Command::Delete { name } => {
-                with_session(bootstrap, Dependency::Controller, async |it| {
+                with_session(bootstrap, Intent::Change, Dependency::Controller, async |it| {
                     alter(&it.admin, &name, credentials(&it.admin, &name).await?, None).await
                 })?;
                 (format!("deleted user {name}; its ACLs, quotas and open connections remain"), json!({ "user": name }))

@@ -8,7 +8,7 @@
 mod fault_injection;
 mod transactions;
 
-use super::BootstrapArgs;
+use super::{BootstrapArgs, Intent};
 use crate::{
     output::{CliError, OutputFormat, comma_list, print_json},
     session::{Dependency, Session},
@@ -216,7 +216,7 @@ impl VerifyArgs {
             self.bootstrap.require_local(&directory.path)?;
             self.bootstrap.local_target(&directory.existing()?)?
         } else {
-            self.bootstrap.target()?
+            self.bootstrap.target(Intent::Change)?
         };
         let local = target.local.clone().filter(|_| has_faults);
         let session = Session::connect(target).await?;

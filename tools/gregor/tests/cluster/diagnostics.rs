@@ -94,7 +94,9 @@ fn commands_name_cause_without_waiting_when_no_broker_listens() {
         assert_eq!((outcome.code, outcome.stderr), (Some(1), format!("gregor: {refused}\n")), "{line}");
     }
     run(&format!("doctor -b {port}")).prints(1, &format!("unavailable: {refused}\n"));
-    finish(command(folder.path(), "topic list").env("KAFKA_BOOTSTRAP_SERVERS", format!(":{port}")))
+    let mut inheriting = command(folder.path(), "topic list");
+    inheriting.env_remove("GREGOR_CLUSTER_DIR").current_dir(folder.path());
+    finish(inheriting.env("KAFKA_BOOTSTRAP_SERVERS", format!(":{port}")))
         .fails(1, &format!("{refused} (the address is from KAFKA_BOOTSTRAP_SERVERS)"));
     run("topic list -b localhost:kafka").fails(2, "invalid bootstrap address 'localhost:kafka': the port must be");
     run(&format!("topic list -b {port} --wait 200ms")).fails(1, &refused);
@@ -115,6 +117,67 @@ fn commands_name_cause_without_waiting_when_no_broker_listens() {
     let address = silent.local_addr().unwrap();
     let cause = format!("cannot connect to {address}: no response");
     start_waiting(&mut command(folder.path(), &format!("topic list -b {address}")), &cause);
+}
+
+#[test]
+fn change_is_refused_until_user_chooses_between_local_cluster_and_setting() {
+    let staging = TestCluster::start("staging", 1);
+    let other = format!("localhost:{}", staging.base_port);
+    let project = tempfile::tempdir().unwrap();
+    let local = TestCluster::at(project.path().join("gregor-data/cluster"), free_ports(1));
+    assert!(local.cluster(&["start", "-n", "1", "--base-port", &local.base_port.to_string()]).status.success());
+    let run_with = |variables: &[(&str, &str)], line: &str| {
+        let mut command = command(project.path(), line);
+        finish(command.env_remove("GREGOR_CLUSTER_DIR").envs(variables.iter().copied()).current_dir(project.path()))
+    };
+    let run = |line: &str| run_with(&[], line);
+    let unclear = "nothing was changed, because you may mean the";
+
+    let kafka_variable = ("KAFKA_BOOTSTRAP_SERVERS", other.as_str());
+    run_with(&[kafka_variable], "topic create orders").fails(2, unclear);
+    run_with(&[("SCHEMA_REGISTRY_URL", "http://localhost:1")], "schema delete orders-value").fails(2, unclear);
+    run(&format!("profile set staging -b {other}")).prints(0, "set profile");
+    for line in [
+        "topic create orders",
+        "topic delete orders",
+        "topic alter orders -p 2",
+        "topic alter orders -r 1 --execute",
+        "topic repair orders --all --accept-data-loss",
+        "produce orders",
+        "consume orders --group billing",
+        "consume orders --share-group workers",
+        "group reset-offsets billing --all-topics --to-earliest --execute",
+        "transaction abort billing",
+        "config set retention.ms=1 --topic orders",
+        "user delete bob",
+        "broker unregister 2",
+        "reassignment throttle none",
+        "quorum remove 2",
+        "cluster upgrade --execute",
+        "cluster take-store --execute",
+        "schema delete orders-value",
+        "schema-registry --port 0",
+        "console --port 0",
+        "mirror copy --from staging --topic orders",
+        "verify",
+    ] {
+        run(line).fails(2, unclear);
+    }
+
+    let local_address = format!("localhost:{}", local.base_port);
+    let created = run_with(&[("GREGOR_BOOTSTRAP", &local_address)], "topic create theirs --profile staging");
+    let named = format!("gregor: changes go to the cluster at {other}, which the profile staging names\n");
+    assert_eq!(without_waiting(created.prints(0, "created topic theirs").stderr.as_bytes()), named);
+    let created = run_with(&[kafka_variable, ("GREGOR_CLUSTER_DIR", "gregor-data/cluster")], "topic create ours");
+    assert_eq!(without_waiting(created.prints(0, "created topic ours").stderr.as_bytes()), "");
+    run("topic list --profile prod").fails(2, "profile prod does not exist");
+    run(&format!("topic list --profile staging -b {other}")).fails(2, "--profile and --bootstrap both select");
+
+    let listed = run("topic describe theirs -o json --wait 60s");
+    assert!(listed.stderr.starts_with(&format!("gregor: reading the cluster at {other}, ")), "{listed:?}");
+    assert!(listed.json(0).to_string().contains("theirs"));
+    run("profile use --none").prints(0, "no profile is current");
+    run("topic delete ours --wait 60s").prints(0, "deleted topic ours");
 }
 
 #[test]

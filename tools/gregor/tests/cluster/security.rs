@@ -26,10 +26,12 @@ pub(super) fn shell(nodes: &TestCluster, script: &str) -> Command {
     shell
 }
 
-/// Returns the output of a script, and whether it succeeded.
+/// Returns the output of a script, and whether it succeeded. It omits that a change names the cluster of a profile.
 fn run(nodes: &TestCluster, script: &str) -> (String, bool) {
     let out = shell(nodes, script).output().expect("the shell runs");
-    (without_waiting(&[out.stdout, out.stderr].concat()), out.status.success())
+    let output = without_waiting(&[out.stdout, out.stderr].concat());
+    let lines = output.split_inclusive('\n').filter(|line| !line.starts_with("gregor: changes go to "));
+    (lines.collect(), out.status.success())
 }
 
 pub(super) fn ok(nodes: &TestCluster, script: &str) -> String {

@@ -5,7 +5,7 @@
 
 use super::upgrade::connect;
 use crate::{
-    commands::BootstrapArgs,
+    commands::{BootstrapArgs, Intent},
     output::{self, CliError, OutputFormat},
     session::{Dependency, Session},
 };
@@ -54,7 +54,7 @@ pub struct TakeStoreArgs {
 impl TakeStoreArgs {
     /// Acts on the local cluster in `dir` if one is given, and otherwise on the cluster at the bootstrap servers.
     pub async fn run(self, dir: Option<&Path>) -> Result<(), CliError> {
-        let session = connect(&self.bootstrap, dir).await?;
+        let session = connect(&self.bootstrap, dir, Intent::change_if(self.execute)).await?;
         let before = session.watch(Dependency::Brokers, TierSurvey::take(&session)).await?;
         let effects = before.effects(self.execute);
         if !self.execute {

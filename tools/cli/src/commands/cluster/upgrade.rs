@@ -2,7 +2,7 @@
 //! upgrade (KIP-778).
 
 use crate::{
-    commands::BootstrapArgs,
+    commands::{BootstrapArgs, Intent},
     output::{self, CliError, OutputFormat},
     session::{Dependency, Session},
 };
@@ -41,7 +41,7 @@ pub struct UpgradeArgs {
 impl UpgradeArgs {
     /// Upgrades the local cluster in `dir` if one is given, and otherwise the cluster at the bootstrap servers.
     pub async fn run(self, dir: Option<&Path>) -> Result<(), CliError> {
-        let session = connect(&self.bootstrap, dir).await?;
+        let session = connect(&self.bootstrap, dir, Intent::change_if(self.execute)).await?;
         session.watch(Dependency::Controller, self.upgrade(&session.admin)).await
     }
 
@@ -74,17 +74,16 @@ impl UpgradeArgs {
 }
 
 /// Connects to the local cluster in `dir` if one is given, and otherwise to the bootstrap servers.
-pub(super) async fn connect(bootstrap: &BootstrapArgs, dir: Option<&Path>) -> Result<Session, CliError> {
-    if dir.is_some() && has_bootstrap_argument() {
-        return Err(CliError::usage("--dir and --bootstrap both select a cluster: specify only one of them"));
+pub(super) async fn connect(
+    bootstrap: &BootstrapArgs,
+    dir: Option<&Path>,
+    intent: Intent,
+) -> Result<Session, CliError> {
+    if dir.is_some() && bootstrap.has_cluster_option() {
+        return Err(CliError::usage(
+            "--dir and --bootstrap or --profile both select a cluster: specify only one of them",
+        ));
     }
-    let target = dir.map_or_else(|| bootstrap.target(), |dir| bootstrap.local_target(dir))?;
+    let target = dir.map_or_else(|| bootstrap.target(intent), |dir| bootstrap.local_target(dir))?;
     Box::pin(Session::connect(target)).await
-}
-
-/// Returns whether `--bootstrap` is on the command line. The parsed option does not distinguish it from
-/// `GREGOR_BOOTSTRAP`.
-fn has_bootstrap_argument() -> bool {
-    let is_bootstrap = |argument: &[u8]| argument.starts_with(b"--bootstrap") || argument.starts_with(b"-b");
-    std::env::args_os().skip(1).any(|argument| is_bootstrap(argument.as_encoded_bytes()))
 }

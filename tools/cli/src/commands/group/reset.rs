@@ -35,7 +35,7 @@ pub struct ResetOffsetsArgs {
     share: bool,
     /// Apply the new offsets
     #[arg(long)]
-    execute: bool,
+    pub(super) execute: bool,
 }
 
 #[derive(clap::Args)]

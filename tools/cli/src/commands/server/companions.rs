@@ -5,7 +5,7 @@
 use super::zookeeper;
 use crate::{
     client_config,
-    commands::{BootstrapArgs, console::options, schema_registry::read_password},
+    commands::{BootstrapArgs, Intent, console::options, schema_registry::read_password},
     environment::{CONSOLE_LISTENER, REGISTRY_LISTENER, REGISTRY_PASSWORD_FILE},
     logging::announce,
     output::CliError,
@@ -75,7 +75,7 @@ fn select_cluster(properties: &Properties) -> Result<ClusterTarget, CliError> {
         };
         arguments.bootstrap = Some(address);
     }
-    arguments.target()
+    arguments.target(Intent::Settings)
 }
 
 fn serve_registry(listener: Listener, target: &ClusterTarget, stop: Shutdown) -> Result<RegistryLocation, CliError> {

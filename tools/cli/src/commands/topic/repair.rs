@@ -44,7 +44,7 @@ pub struct RepairArgs {
     all: bool,
     /// Give up the damaged records that no running replica has intact, and wait for the repair
     #[arg(long, requires = "selection")]
-    accept_data_loss: bool,
+    pub(super) accept_data_loss: bool,
 }
 
 impl RepairArgs {

@@ -32,7 +32,7 @@ const CLAIM_PAUSE: Duration = Duration::from_millis(200);
 #[derive(clap::Args)]
 pub(super) struct RestoreArgs {
     /// Topic name (default: list the topics in the object store, and change nothing)
-    name: Option<String>,
+    pub(super) name: Option<String>,
     /// The object store, as in the brokers' remote.log.storage.url
     #[arg(long, value_name = "URL")]
     store: String,
