@@ -17,7 +17,6 @@ mod rebalances;
 mod routes;
 mod scenario_file;
 mod search;
-mod shell;
 mod snapshot;
 mod traffic;
 mod transactions;
@@ -26,6 +25,7 @@ mod what_if;
 use administration::{
     health::{AddressOrigin, LocalNodes, ProbePlan, QuorumState},
     schema_registry::RegistryLocation,
+    shell,
 };
 use client::ClusterOptions;
 use collections::SortedMap;

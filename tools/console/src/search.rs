@@ -3,7 +3,7 @@
 //! It fetches by itself and not with a consumer, to hold only one decoded batch, to pass over a batch that cannot match
 //! or cannot be decoded, and to read backwards. A log can only be fetched forwards, so "newest first" reads windows of
 //! growing size, each before the previous one. A partition that cannot be read gets a notice, and the others go on.
-//! Records of open and aborted transactions are included.
+//! With `read_committed`, it leaves out aborted records, and a partition ends at its first open transaction.
 
 mod export;
 mod isolation;
@@ -22,6 +22,7 @@ use crate::{
     monitor::Monitor,
     offsets::{self, EARLIEST, LATEST},
     snapshot::ClusterSnapshot,
+    transactions::AbortedTransactions,
 };
 use administration::{
     health::ProbePlan,
@@ -52,6 +53,8 @@ use std::{collections::VecDeque, ops::Range, sync::Arc, time::Duration};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a partition may fail, as during an election, before it gets a notice. A live tail keeps trying afterwards.
 const PATIENCE: Duration = Duration::from_secs(6);
+/// A live tail takes a transaction that ends within this time for ordinary traffic, which gets no notice.
+const OPEN_PATIENCE: Duration = Duration::from_secs(1);
 /// The pause after a round of fetches that got nothing.
 const IDLE_PAUSE: Duration = Duration::from_millis(200);
 /// The bytes that one round asks of all leaders together, and of one partition.
@@ -117,6 +120,7 @@ pub(crate) struct Scan {
     monitor: Arc<Monitor>,
     brokers: ProbePlan,
     start: ScanStart,
+    isolation: IsolationLevel,
     filter: Option<RecordFilter>,
     /// What the search covers, and its partitions in the snapshot of that time.
     scope: SearchScope,
@@ -125,13 +129,15 @@ pub(crate) struct Scan {
     cursors: Vec<Cursor>,
     yielded_at: Instant,
     /// The batches that are not decoded yet, with the index of their cursor.
-    fetched: VecDeque<(usize, Bytes)>,
+    fetched: VecDeque<(usize, Bytes, AbortedTransactions)>,
+    /// For the cursors of a live tail that have records behind the last stable offset: that offset, and since when.
+    held_since: SortedMap<usize, (i64, Instant)>,
     /// The number of offsets to read at the start.
     total: f64,
     /// Where a scan that counts from the end has started in each partition, as a [`PageStart`] has it.
     pub(crate) origins: Vec<(PartitionName, Offset)>,
-    /// Whether the last batch belongs to a transaction.
-    pub(crate) is_transactional: bool,
+    /// Whether the last batch belongs to a transaction that may be open or aborted.
+    pub(crate) may_be_uncommitted: bool,
     /// The number of rounds of fetches.
     pub(crate) round: usize,
     /// The number and the stored size of the records that were examined.
@@ -146,11 +152,17 @@ impl Scan {
     /// Looks up where each partition starts and ends.
     pub(crate) async fn open(monitor: Arc<Monitor>, query: &SearchQuery) -> Self {
         let cluster = monitor.cluster();
-        let isolation = IsolationLevel::ReadUncommitted;
+        let isolation = query.isolation;
         let brokers = ProbePlan::new(&monitor.options().client, REQUEST_TIMEOUT);
-        let ends = offsets::list(&brokers, &cluster, &query.partitions, LATEST, isolation).await;
+        let list = |time, isolation| offsets::list(&brokers, &cluster, &query.partitions, time, isolation);
+        // The high watermarks come first, so that a transaction that begins meanwhile holds back nothing.
+        let written = list(LATEST, IsolationLevel::ReadUncommitted).await;
+        let ends = match isolation {
+            IsolationLevel::ReadUncommitted => written.clone(),
+            IsolationLevel::ReadCommitted => list(LATEST, isolation).await,
+        };
         let time = if let ScanStart::Time(time) = query.start { time } else { EARLIEST };
-        let starts = offsets::list(&brokers, &cluster, &query.partitions, time, isolation).await;
+        let starts = list(time, IsolationLevel::ReadUncommitted).await;
         let start = query.start;
         let mut cursors = Vec::new();
         let mut notices = ScanNotices::default();
@@ -165,6 +177,9 @@ impl Scan {
                 }
                 (Ok(_), Ok(None), _) => continue,
             };
+            if start != ScanStart::Live && matches!(written.get(&tp), Some(Ok(Some(written))) if written.0 > end) {
+                notices.held_back.insert(tp.clone(), end);
+            }
             let window = first_window(query, &tp, first..end);
             let floor = if start == ScanStart::Newest { first } else { window.start };
             cursors.push(Cursor { tp, next: window.start, window, floor, failing_since: None });
@@ -178,6 +193,7 @@ impl Scan {
             monitor,
             brokers,
             start,
+            isolation,
             filter,
             scope: query.scope.clone(),
             known: query.partitions.iter().cloned().collect(),
@@ -185,9 +201,10 @@ impl Scan {
             cursors,
             yielded_at: time::now(),
             fetched,
+            held_since: SortedMap::new(),
             total,
             origins,
-            is_transactional: false,
+            may_be_uncommitted: false,
             round: 0,
             records: 0,
             bytes: 0,
@@ -222,7 +239,7 @@ impl Scan {
             }
             Box::pin(self.fetch()).await;
         }
-        let Some((index, mut bytes)) = self.fetched.pop_front() else { return Some((0, Vec::new())) };
+        let Some((index, mut bytes, mut aborted)) = self.fetched.pop_front() else { return Some((0, Vec::new())) };
         let tp = self.cursors[index].tp.clone();
         let next = self.cursors[index].next;
         let (header, batch) = match batches(&bytes).next() {
@@ -236,16 +253,17 @@ impl Scan {
             Some(Ok(_)) | None => return Some((index, Vec::new())),
         };
         let wanted = next..self.cursors[index].window.end;
-        let decoded = self.decode(&header, batch, &wanted).unwrap_or_else(|error| {
+        let decoded = if aborted.pass(&header) { Ok(Vec::new()) } else { self.decode(&header, batch, &wanted) };
+        let decoded = decoded.unwrap_or_else(|error| {
             let first = header.base_offset;
             let last = header.last_offset();
             self.notices.add(&tp, format!("the batch with offsets {first} to {last} cannot be decoded: {error}"));
             Vec::new()
         });
         self.cursors[index].next = header.next_offset().0.max(next.saturating_add(1));
-        self.is_transactional = header.is_transactional();
+        self.may_be_uncommitted = header.is_transactional() && self.isolation == IsolationLevel::ReadUncommitted;
         bytes.advance(header.size());
-        self.fetched.push_front((index, bytes));
+        self.fetched.push_front((index, bytes, aborted));
         let mut found = Vec::new();
         for record in decoded {
             let record = consumer_record(&tp, &header, record);
@@ -361,6 +379,7 @@ impl Scan {
             }
         }
         let request = FetchRequest::default().with_replica_id(WireBrokerId(-1)).with_session_epoch(-1);
+        let request = request.with_isolation_level(i8::from(self.isolation == IsolationLevel::ReadCommitted));
         request.with_max_bytes(bytes as i32).with_topics(topics)
     }
 
@@ -369,13 +388,14 @@ impl Scan {
         for topic in response.responses {
             for data in topic.partitions {
                 let tp = PartitionName::new(&topic.topic, data.partition_index.into());
-                results.insert(tp, (data.error_code, data.high_watermark, data.records.unwrap_or_default()));
+                results.insert(tp, data);
             }
         }
-        let has_room = response.throttle_time_ms == 0 && results.values().all(|(.., bytes)| bytes.is_empty());
+        let has_room = response.throttle_time_ms == 0
+            && results.values().all(|data| data.records.as_ref().is_none_or(Bytes::is_empty));
         for index in led.iter().copied() {
-            let Some((code, high_watermark, bytes)) = results.remove(&self.cursors[index].tp) else { continue };
-            if let Some(error) = ClientError::from_code(code, None) {
+            let Some(data) = results.remove(&self.cursors[index].tp) else { continue };
+            if let Some(error) = ClientError::from_code(data.error_code, None) {
                 let has_moved = error.code() == Some(ErrorCode::OffsetOutOfRange);
                 if has_moved {
                     self.clamp_to_log(index);
@@ -383,10 +403,19 @@ impl Scan {
                 self.fail(index, &error.to_string(), has_moved || error.is_retriable());
                 continue;
             }
+            let end = match self.isolation {
+                IsolationLevel::ReadUncommitted => data.high_watermark,
+                IsolationLevel::ReadCommitted => data.last_stable_offset,
+            };
+            if self.start == ScanStart::Live {
+                self.note_held_back(index, Some(end).filter(|end| *end < data.high_watermark));
+            }
+            let aborted = AbortedTransactions::of(&data);
+            let bytes = data.records.unwrap_or_default();
             let cursor = &mut self.cursors[index];
-            if bytes.is_empty() && self.start != ScanStart::Live && (has_room || high_watermark <= cursor.next) {
+            if bytes.is_empty() && self.start != ScanStart::Live && (has_room || end <= cursor.next) {
                 // The high watermark of a new leader is behind for a moment, and offloaded records take time to load.
-                let reason = match high_watermark <= cursor.next {
+                let reason = match end <= cursor.next {
                     true => "the log has become shorter since the search began",
                     false => "the leader has more records, but does not return them",
                 };
@@ -395,7 +424,20 @@ impl Scan {
             }
             cursor.failing_since = None;
             if !bytes.is_empty() {
-                self.fetched.push_back((index, bytes));
+                self.fetched.push_back((index, bytes, aborted));
+            }
+        }
+    }
+
+    /// Keeps the notice of a live tail up to date. `held_at` is the last stable offset, if records are behind it.
+    fn note_held_back(&mut self, index: usize, held_at: Option<i64>) {
+        let tp = &self.cursors[index].tp;
+        let earlier = self.held_since.remove(&index).filter(|(offset, _)| Some(*offset) == held_at);
+        self.notices.held_back.remove(tp);
+        if let Some((offset, since)) = earlier.or(held_at.map(|offset| (offset, time::now()))) {
+            self.held_since.insert(index, (offset, since));
+            if since.elapsed() >= OPEN_PATIENCE {
+                self.notices.held_back.insert(tp.clone(), offset);
             }
         }
     }

@@ -3,8 +3,10 @@
 //! Below the last stable offset, a `read_committed` fetch lists the aborted transactions. Above it, the leader names
 //! the open ones (DescribeProducers), and for those that have ended only their markers in the log say how.
 
+mod aborted;
 mod lookup;
 
+pub(crate) use aborted::AbortedTransactions;
 pub(crate) use lookup::TransactionOutcome;
 
 use administration::health::ProbePlan;
@@ -40,6 +42,7 @@ impl PartitionReader<'_> {
             && let Some(offset) = lookup.next_offset()
             && let Ok(Some(data)) = self.fetch(offset, open.is_none()).await
         {
+            let aborted = AbortedTransactions::of(&data);
             let records = data.records.unwrap_or_default();
             bytes += records.len();
             match &open {
@@ -49,10 +52,7 @@ impl PartitionReader<'_> {
                     open = Some(self.open_transactions().await.unwrap_or_default());
                     continue;
                 }
-                None => {
-                    let aborted = data.aborted_transactions.iter().flatten();
-                    lookup.read_stable(&records, aborted.map(|it| (it.producer_id.0, it.first_offset)).collect());
-                }
+                None => lookup.read_stable(&records, aborted),
             }
             if lookup.next_offset() == Some(offset) {
                 lookup.skip(data.error_code == 0 && offset >= data.high_watermark);

@@ -1,5 +1,6 @@
 //! `gregor consume`: a console consumer that prints the records of a topic, alone or as a member of a group.
 
+mod held_back;
 mod printer;
 mod share_group;
 mod stalls;
@@ -12,7 +13,10 @@ use crate::{
     registry_options::RegistryOption,
     session::{Access, Activity, Dependency, PendingWork, Session},
 };
-use administration::records::{FieldFilter, RecordFilter, TextSearch};
+use administration::{
+    records::{FieldFilter, RecordFilter, TextSearch},
+    shell,
+};
 use client::{
     PartitionName,
     admin::GroupType,
@@ -23,6 +27,7 @@ use client::{
     },
 };
 use collections::{SortedMap, SortedSet};
+use held_back::HeldBackRecords;
 use printer::RecordPrinter;
 use protocol::ids::{Offset, PartitionIndex, WallMillis};
 use runtime::task::{self, block_on_real};
@@ -49,7 +54,7 @@ type Offsets = SortedMap<PartitionName, Offset>;
 /// Consume a topic and print its records
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders --from-offset -5 --exit --verbose\n  gregor consume orders --from-time 10m\n  gregor consume orders -p 0 -o json\n  gregor consume orders --from-beginning --exit --grep A-1042\n  gregor consume orders --from-beginning --exit --filter '.value.status == \"FAILED\"'\n  gregor consume orders --isolation read_committed\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer\n  gregor consume jobs --share-group workers"
+    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders --from-offset -5 --exit --verbose\n  gregor consume orders --from-time 10m\n  gregor consume orders -p 0 -o json\n  gregor consume orders --from-beginning --exit --grep A-1042\n  gregor consume orders --from-beginning --exit --filter '.value.status == \"FAILED\"'\n  gregor consume orders --isolation read_uncommitted\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer\n  gregor consume jobs --share-group workers"
 )]
 pub struct ConsumeArgs {
     #[command(flatten)]
@@ -89,9 +94,9 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "TIME", value_parser = administration::times::parse)]
     #[arg(conflicts_with_all = ["from_beginning", "group"])]
     from_time: Option<WallMillis>,
-    /// Which records of transactions to print (isolation.level)
-    #[arg(long, value_enum, default_value = "read_uncommitted")]
-    isolation: IsolationArg,
+    /// Which records of transactions to print (isolation.level; default: read_committed)
+    #[arg(long, value_enum)]
+    isolation: Option<IsolationArg>,
     /// Print only the records that have this text in their key, their value or a header
     ///
     /// A piece of JSON, such as '"status": "FAILED"', is found with any white space between its tokens. It cannot be
@@ -273,12 +278,15 @@ impl ConsumeArgs {
         Dependency::Read(self.topic.clone(), self.partition.map(PartitionIndex))
     }
 
+    fn isolation_level(&self) -> IsolationLevel {
+        match self.isolation {
+            Some(IsolationArg::ReadUncommitted) => IsolationLevel::ReadUncommitted,
+            Some(IsolationArg::ReadCommitted) | None => IsolationLevel::ReadCommitted,
+        }
+    }
+
     fn options(&self) -> ConsumerOptions {
-        let isolation_level = match self.isolation {
-            IsolationArg::ReadUncommitted => IsolationLevel::ReadUncommitted,
-            IsolationArg::ReadCommitted => IsolationLevel::ReadCommitted,
-        };
-        ConsumerOptions { isolation_level, ..ConsumerOptions::default() }
+        ConsumerOptions { isolation_level: self.isolation_level(), ..ConsumerOptions::default() }
     }
 
     /// Consumes as a group member until the record limit or a termination signal. Commits offsets only after the
@@ -310,7 +318,8 @@ impl ConsumeArgs {
         let cannot_join = result.is_err() && !member.is_assigned.load(Ordering::Relaxed);
         consumer.close(if cannot_join { JOINING_CLOSE_TIMEOUT } else { CLOSE_TIMEOUT }).await;
         if cannot_join && is_share_group(session, group).await {
-            return Err(CliError::usage(format!("{group} is a share group: write --share-group {group}")));
+            let option = shell::option("--share-group", group);
+            return Err(CliError::usage(format!("{group} is a share group: write {option}")));
         }
         result
     }
@@ -328,6 +337,7 @@ impl ConsumeArgs {
         let mut is_served = Condition::new(fetching);
         let mut committer = OffsetCommitter::default();
         let mut stalls = StallReporter::default();
+        let mut held_back = HeldBackRecords::new(session, self.isolation_level());
         while remaining > 0 {
             let records = consumer.poll(POLL_TIMEOUT).await?;
             is_member.set(member.is_assigned.load(Ordering::Relaxed));
@@ -336,6 +346,9 @@ impl ConsumeArgs {
             remaining -= printer.print(printed, remaining)?;
             committer.commit(consumer, printed, unprinted).await;
             stalls.check(session, consumer).await;
+            if let Some(held_back) = &mut held_back {
+                Box::pin(held_back.check(consumer)).await;
+            }
         }
         Ok(())
     }
@@ -344,6 +357,11 @@ impl ConsumeArgs {
         let options = ConsumerOptions { auto_offset_reset: None, ..self.options() };
         let consumer = Consumer::new(session.cluster.clone(), options);
         let (from, mut ends) = session.watch(self.dependency(), self.find_offsets(session, &consumer)).await?;
+        let mut held_back = HeldBackRecords::new(session, self.isolation_level());
+        if let Some(held_back) = held_back.as_mut().filter(|_| self.exit) {
+            let settling = async { Ok(Box::pin(held_back.settled_ends(&from)).await?) };
+            ends = session.watch(self.dependency(), settling).await?;
+        }
         consumer.assign(from.keys().cloned());
         for (partition, offset) in &from {
             consumer.seek(partition, *offset);
@@ -376,6 +394,12 @@ impl ConsumeArgs {
                 ends.retain(|partition, end| {
                     consumer.position(partition).is_none_or(|position| position.offset < *end)
                 });
+                if let Some(held_back) = held_back.as_mut().filter(|_| !self.exit) {
+                    Box::pin(held_back.check(&consumer)).await;
+                }
+            }
+            if let Some(held_back) = held_back.as_ref().filter(|_| remaining > 0) {
+                held_back.report_ends();
             }
             printer.finish()
         };

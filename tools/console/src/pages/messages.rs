@@ -110,6 +110,9 @@ fn form(visit: &Visit) -> Markup {
                 }
                 label.check { input type="checkbox" name="regex" checked[given.has("regex")]; "Regex" }
                 label.check { input type="checkbox" name="raw" checked[given.has("raw")]; "Ignore schemas" }
+                label.check {
+                    input type="checkbox" name="uncommitted" checked[given.has("uncommitted")]; "Uncommitted"
+                }
             }
             div.expressions {
                 (field("Filter on fields (jq)", html! {
@@ -171,7 +174,9 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
             @if let Some((address, label)) = looser_search(given) {
                 p.omitted #looser hidden { a href=(address) { (label) } }
             }
-            p.note { "Records of open and aborted transactions are marked. An export has them without a mark." }
+            @if given.has("uncommitted") {
+                p.note { "Records of open and aborted transactions are marked. An export has them without a mark." }
+            }
             @if let Some(text) = query.command(given, &visit.console.options) {
                 (widgets::command(&text))
             }
@@ -258,7 +263,7 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
     let mut is_first = true;
     loop {
         let next = scan.next().await;
-        let summarize = |record: &_| record::summary(record, &mut scan.decoder, query, scan.is_transactional).0;
+        let summarize = |record: &_| record::summary(record, &mut scan.decoder, query, scan.may_be_uncommitted).0;
         if let Some((cursor, batch)) = next.as_ref().filter(|(_, batch)| !batch.is_empty())
             && ranking.offer(*cursor, scan.round, batch, summarize)
         {
@@ -274,13 +279,23 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
             "more": ranking.has_more(), "next": next_address,
             "status": status(query, &scan, &ranking, next.is_none().then(|| started_at.elapsed())),
             "found": found(query, &scan, ranking.count()),
-            "notices": html! { @for notice in scan.notices.lines() { div.notice.bad { (notice) } } }.0,
+            "notices": notices(&visit.given, &scan).0,
         });
         if chunks.send(Ok(event(&data).into())).await.is_err() || next.is_none() {
             return;
         }
         sent_at = time::now();
         is_first = false;
+    }
+}
+
+fn notices(given: &Parameters, scan: &Scan) -> Markup {
+    html! {
+        @for notice in scan.notices.lines() { div.notice.bad { (notice) } }
+        @if let Some(notice) = scan.notices.held_back() {
+            @let address = given.url("/messages", &[("uncommitted", "on"), ("after", ""), ("listed", "")]);
+            div.notice.warning { (notice) " " a href=(address) { "Show uncommitted records" } }
+        }
     }
 }
 
@@ -360,14 +375,19 @@ pub(crate) async fn export(visit: Visit) -> Response {
     if matches!(query.start, ScanStart::Newest | ScanStart::Live) {
         query.start = ScanStart::Oldest;
     }
+    let scan = Box::pin(Scan::open(visit.console.monitor.clone(), &query)).await;
+    // A line that is no record would break the file's readers, so its name says what it lacks.
+    let name = match scan.notices.held_back() {
+        Some(_) => "attachment; filename=\"records-before-open-transaction.jsonl\"",
+        None => "attachment; filename=\"records.jsonl\"",
+    };
     let body = streamed(move |chunks| async move {
-        let result = write_lines(Box::pin(Scan::open(visit.console.monitor.clone(), &query)).await, &chunks).await;
+        let result = write_lines(scan, &chunks).await;
         // An error ends the response abruptly, so that the browser does not take the file for complete.
         if let Err(error) = result {
             chunks.send(Err(error)).await.ok();
         }
         drop(permit);
     });
-    let name = "attachment; filename=\"records.jsonl\"";
     ([(header::CONTENT_TYPE, "application/jsonl"), (header::CONTENT_DISPOSITION, name)], body).into_response()
 }

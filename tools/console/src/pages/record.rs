@@ -38,7 +38,7 @@ pub(super) fn summary(
     record: &ConsumerRecord,
     decoder: &mut RecordDecoder,
     query: &SearchQuery,
-    is_transactional: bool,
+    may_be_uncommitted: bool,
 ) -> Markup {
     let decoded = decoder.decode(record);
     let partition = record.partition.to_string();
@@ -46,7 +46,7 @@ pub(super) fn summary(
     let address = url("/record", &[("topic", &record.topic), ("partition", &partition), ("offset", &offset)]);
     let search = query.filter.as_ref().and_then(RecordFilter::text);
     let marks = html! {
-        @if is_transactional { (super::outcomes::mark(record)) }
+        @if may_be_uncommitted { (super::outcomes::mark(record)) }
         (warning(&decoded, RecordPart::Value))
     };
     let key = part_excerpt(&decoded, RecordPart::Key, decoder, search);
@@ -149,6 +149,8 @@ async fn find<T: Send + 'static>(
     let query = SearchQuery {
         start: ScanStart::Offset(offset),
         filter: None,
+        // The list that links to the record has decided whether to show it.
+        isolation: client::IsolationLevel::ReadUncommitted,
         ..SearchQuery::parse(&visit.given, &visit.cluster)?
     };
     let reading = visit.console.reading.clone().lock_owned().await;

@@ -3,6 +3,7 @@
 use administration::schema_registry::UndecodedRecords;
 use client::PartitionName;
 use collections::{SortedMap, SortedSet};
+use protocol::wording::counted;
 
 /// The most reasons that are kept, and the most partitions that the line of one names.
 const REASONS_MAX: usize = 10;
@@ -13,6 +14,8 @@ const EXAMPLES_MAX: usize = 3;
 pub(crate) struct ScanNotices {
     partitions: SortedMap<String, SortedSet<PartitionName>>,
     is_incomplete: bool,
+    /// The offsets from which an open transaction holds records back. That is no failure, so it is not among the lines.
+    pub(super) held_back: SortedMap<PartitionName, i64>,
     pub(super) undecoded: UndecodedRecords,
 }
 
@@ -27,6 +30,14 @@ impl ScanNotices {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.lines().next().is_none()
+    }
+
+    /// Says where open transactions hold records back, if they do.
+    pub(crate) fn held_back(&self) -> Option<String> {
+        let (tp, offset) = self.held_back.first_key_value()?;
+        let others = self.held_back.len() - 1;
+        let more = if others > 0 { format!(", and of {}", counted(others, "more partition")) } else { String::new() };
+        Some(format!("An open transaction holds back the records of {tp} from offset {offset} on{more}."))
     }
 
     pub(crate) fn lines(&self) -> impl Iterator<Item = String> {

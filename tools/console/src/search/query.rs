@@ -6,7 +6,7 @@ use administration::{
     records::{FieldColumn, FieldFilter, RecordFilter, TextSearch},
     times,
 };
-use client::{Offset, PartitionIndex, PartitionName, WallMillis};
+use client::{IsolationLevel, Offset, PartitionIndex, PartitionName, WallMillis};
 
 /// The numbers of records that a page can show.
 pub(crate) const LIMITS: [usize; 3] = [50, 200, 1000];
@@ -60,6 +60,8 @@ pub(crate) struct SearchQuery {
     pub(crate) columns: Vec<FieldColumn>,
     /// Whether records with a schema stay as they are stored.
     pub(crate) is_raw: bool,
+    /// Whether the records of aborted and open transactions are included.
+    pub(crate) isolation: IsolationLevel,
     /// The number of records to show.
     pub(crate) limit: usize,
 }
@@ -91,7 +93,9 @@ impl SearchQuery {
         let filter = parse_filter(given)?;
         let columns = FieldColumn::parse_list(given.text("columns"))?;
         let limit = given.number("limit")?.unwrap_or(LIMITS[0]).clamp(1, LIMITS[LIMITS.len() - 1]);
-        Ok(Self { scope, partitions, start, page, listed, filter, columns, is_raw: given.has("raw"), limit })
+        let isolation =
+            if given.has("uncommitted") { IsolationLevel::ReadUncommitted } else { IsolationLevel::ReadCommitted };
+        Ok(Self { scope, partitions, start, page, listed, filter, columns, is_raw: given.has("raw"), isolation, limit })
     }
 
     /// Returns the command that prints the same records, from oldest to newest. It reads only one topic.
@@ -111,6 +115,9 @@ impl SearchQuery {
         });
         if self.start != ScanStart::Live {
             options.push("--exit".to_owned());
+        }
+        if self.isolation == IsolationLevel::ReadUncommitted {
+            options.push("--isolation=read_uncommitted".to_owned());
         }
         if given.has("text") {
             options.extend(["--grep".to_owned(), given.text("text").to_owned()]);

@@ -1,5 +1,6 @@
 //! Pure. Derives the outcomes of some records from the batches of their partition.
 
+use super::AbortedTransactions;
 use collections::{SortedMap, SortedSet};
 use protocol::record_batch::{BatchHeader, EndTransactionMarker, batches, check_crc, records};
 use serde::Serialize;
@@ -37,18 +38,13 @@ impl OutcomeLookup {
         if self.undecided.is_empty() { self.unread.first().copied() } else { Some(self.position) }
     }
 
-    /// Reads batches below the last stable offset. `aborted` has the producer id and the first offset of each aborted
-    /// transaction among them (Kafka's `CompletedFetch`).
-    pub(super) fn read_stable(&mut self, bytes: &[u8], mut aborted: SortedSet<(i64, i64)>) {
+    /// Reads batches below the last stable offset.
+    pub(super) fn read_stable(&mut self, bytes: &[u8], mut aborted: AbortedTransactions) {
         for (header, _) in intact_batches(bytes) {
-            let producer = header.producer_id.0;
             let offsets = self.take(&header);
-            let current = aborted.range((producer, i64::MIN)..=(producer, header.last_offset().0)).next().copied();
-            match current {
-                Some(ended) if header.is_control() => drop(aborted.remove(&ended)),
-                Some(_) => self.decide(offsets, TransactionOutcome::Aborted),
-                None => self.decide(offsets, TransactionOutcome::Committed),
-            }
+            let outcome =
+                if aborted.pass(&header) { TransactionOutcome::Aborted } else { TransactionOutcome::Committed };
+            self.decide(offsets, outcome);
         }
     }
 
@@ -136,7 +132,7 @@ mod tests {
     #[test]
     fn aborted_transaction_ends_at_marker_of_its_producer() {
         let mut lookup = OutcomeLookup::new([0, 1, 3, 5].into());
-        lookup.read_stable(&log().concat(), [(7, 1), (7, 5)].into());
+        lookup.read_stable(&log().concat(), AbortedTransactions([(7, 1), (7, 5)].into()));
         assert_eq!(Vec::from_iter(lookup.outcomes.into_values()), [Committed, Aborted, Committed, Aborted]);
     }
 

@@ -74,7 +74,7 @@ fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 fn assert_committed(nodes: &TestCluster, expected: &str) {
-    eventually(expected, || nodes.ok("consume orders --from-beginning --exit --isolation read_committed") == expected);
+    eventually(expected, || nodes.ok("consume orders --from-beginning --exit") == expected);
 }
 
 #[test]
@@ -85,7 +85,9 @@ fn commands_commit_inspect_and_abort_transactions() {
     assert_eq!(end_input(start_producer(&nodes, "--transaction-records 2", "a\nb\nc\n")), "");
     assert_eq!(end_input(start_producer(&nodes, "--abort", "aborted\n")), "");
     assert_committed(&nodes, "a\nb\nc\n");
-    assert_eq!(nodes.ok("consume orders --from-beginning --exit"), "a\nb\nc\naborted\n");
+    assert_eq!(nodes.ok("consume orders --from-beginning --exit --isolation read_uncommitted"), "a\nb\nc\naborted\n");
+    let refused = stderr_of(&nodes, "consume orders --share-group workers");
+    assert!(refused.contains("`gregor config set share.isolation.level=read_committed --group workers`"), "{refused}");
     assert_open_transaction_is_reported_and_aborted(&nodes);
 
     let interrupted = start_producer(&nodes, "--transaction-records 2", "e\nf\ninterrupted\n");
@@ -114,10 +116,15 @@ fn assert_open_transaction_is_reported_and_aborted(nodes: &TestCluster) {
     let producer = start_producer(nodes, "", "open\n");
     assert_eq!(write_lines(nodes, "d\n"), "");
     assert_committed(nodes, "a\nb\nc\n");
-    let start_at = |offset: i64| {
-        stderr_of(nodes, &format!("consume orders --from-offset {offset} --exit --isolation read_committed"))
-    };
-    assert_eq!(start_at(8), "");
+    let start_at = |offset: i64| stderr_of(nodes, &format!("consume orders --from-offset {offset} --exit"));
+    let held_back = "gregor: an open transaction holds back the records of orders-0 from offset 7 on: ";
+    assert!(start_at(8).starts_with(held_back));
+    for options in [&[][..], &["--group", "audit"]] {
+        let mut follower = nodes.gregor(&["consume", "orders"]);
+        let mut follower = Process(follower.args(options).stderr(Stdio::piped()).spawn().expect("the binary runs"));
+        assert!(lines_of(follower.0.stderr.take().expect("stderr is piped")).any(|line| line.starts_with(held_back)));
+    }
+    assert_console_shows_only_committed_records(nodes);
     assert!(start_at(99).ends_with("starting at offset 9\n"));
     assert!(nodes.ok("transaction list --state ongoing --pattern bill.*").contains("billing"));
     assert_eq!(nodes.ok("transaction list --state empty -o json"), "[]\n");
@@ -140,6 +147,25 @@ fn assert_open_transaction_is_reported_and_aborted(nodes: &TestCluster) {
     assert!(stderr_of(nodes, "transaction abort billing").contains("has no transaction to abort"));
     assert!(stderr_of(nodes, "transaction describe other").contains("transactional id other does not exist"));
     assert_eq!(script(nodes, "forceTerminateTransaction --transactionalId billing"), "");
+}
+
+fn assert_console_shows_only_committed_records(nodes: &TestCluster) {
+    let mut console = nodes.gregor(&["console", "--port", "0"]);
+    let mut console = Process(console.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the binary runs"));
+    let url = lines_of(console.0.stdout.take().expect("stdout is piped")).next().expect("the console prints its URL");
+    let port = url.trim_end_matches('/').rsplit(':').next().and_then(|port| port.parse().ok()).expect("it has a port");
+    let export = |options: &str| http_get(port, &format!("/messages/export?topic=orders{options}"));
+    let values = |export: &str| -> Vec<String> {
+        let records = export.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
+        records.filter_map(|record| record["value"].as_str().map(str::to_owned)).collect()
+    };
+
+    eventually("the console exports the committed records", || values(&export("")) == ["a", "b", "c"]);
+    assert!(export("").contains("records-before-open-transaction.jsonl"));
+    assert_eq!(values(&export("&uncommitted=on")), ["a", "b", "c", "aborted", "open", "d"]);
+    let search = http_get(port, "/messages/stream?topic=orders&text=aborted");
+    assert!(search.contains("Found 0 in 3 records"), "{search}");
+    assert!(search.contains("An open transaction holds back the records of orders-0 from offset 7 on."), "{search}");
 }
 
 fn assert_hanging_transaction_is_found_and_aborted(nodes: &TestCluster) {

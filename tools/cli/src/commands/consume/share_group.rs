@@ -8,8 +8,15 @@ use crate::{
     session::{Access, Activity, Dependency, Session},
     share_reader::ShareReader,
 };
-use client::{AcknowledgeType, PartitionIndex};
-use protocol::{ids::TopicPartition, share::SharePartitionKey};
+use administration::shell;
+use client::{
+    AcknowledgeType, PartitionIndex, PartitionName,
+    admin::{ConfigResource, ProducerDescription},
+};
+use protocol::{
+    ids::{CoordinatorEpoch, TopicPartition},
+    share::SharePartitionKey,
+};
 use runtime::task;
 
 /// The acknowledgement of each printed record.
@@ -23,17 +30,52 @@ pub(super) enum AcknowledgeArg {
     Reject,
 }
 
+fn set_config(config: &str, group: &str) -> String {
+    format!("gregor config set {config} {}", shell::option("--group", group))
+}
+
+/// Returns `false` also for a user who may not describe the group's configs.
+async fn delivers_aborted_records(session: &Session, group: &str) -> bool {
+    let described = session.admin.describe_configs(&[ConfigResource::Group(group.to_owned())]).await;
+    let mut configs = described.into_iter().flatten().filter_map(|description| description.entries.ok());
+    configs.any(|entries| {
+        entries.get("share.isolation.level").is_some_and(|entry| entry.value.as_deref() == Some("read_uncommitted"))
+    })
+}
+
 impl ConsumeArgs {
     /// Rejects the options that only the configuration of a share group can set.
     pub(super) fn check_share_options(&self) -> Result<(), CliError> {
         let Some(group) = &self.share_group else { return Ok(()) };
         let (option, config) = match (self.from_beginning, self.isolation) {
             (true, _) => ("--from-beginning", "share.auto.offset.reset=earliest"),
-            (_, IsolationArg::ReadCommitted) => ("--isolation", "share.isolation.level=read_committed"),
-            (false, IsolationArg::ReadUncommitted) => return Ok(()),
+            (_, Some(IsolationArg::ReadCommitted)) => ("--isolation", "share.isolation.level=read_committed"),
+            (false, Some(IsolationArg::ReadUncommitted) | None) => return Ok(()),
         };
+        let command = set_config(config, group);
+        Err(CliError::usage(format!("{option} does not apply to one member of a share group: run `{command}`")))
+    }
+
+    /// Refuses to print aborted records that the user has not asked for. A member cannot leave them out by itself,
+    /// because the broker does not mark what it delivers.
+    async fn check_isolation(&self, session: &Session, group: &str) -> Result<(), CliError> {
+        if self.isolation.is_some() || !delivers_aborted_records(session, group).await {
+            return Ok(());
+        }
+        let topic = session.cluster.topic(&self.topic, session.timeout).await?;
+        let partitions = topic.partitions.keys().map(|index| PartitionName::new(&self.topic, *index)).collect();
+        let described = session.admin.describe_producers(&partitions, None).await?;
+        let is_transactional = |producer: &ProducerDescription| {
+            producer.transaction_start.is_some() || producer.coordinator_epoch != CoordinatorEpoch::UNKNOWN
+        };
+        if !described.values().flatten().flatten().any(is_transactional) {
+            return Ok(());
+        }
         Err(CliError::usage(format!(
-            "{option} does not apply to one member of a share group: run `gregor config set {config} --group {group}`"
+            "{} has transactions, and the share group delivers aborted records too: run `{}`, or add --isolation \
+             read_uncommitted",
+            self.topic,
+            set_config("share.isolation.level=read_committed", group)
         )))
     }
 
@@ -54,6 +96,7 @@ impl ConsumeArgs {
             AcknowledgeArg::Reject => AcknowledgeType::Reject,
         };
         let state = session.watch(self.dependency(), self.share_partitions(session, group)).await?;
+        session.watch(self.dependency(), Box::pin(self.check_isolation(session, group))).await?;
         let mut printer = RecordPrinter::new(self, session, None)?;
         let options = ShareReader::options(group, self.max_records.is_some());
         let reader = ShareReader::new(session.cluster.clone(), options, &self.topic, kind);
