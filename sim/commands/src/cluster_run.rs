@@ -211,7 +211,7 @@ impl ClusterRunArgs {
         };
         let table = results::OutcomeTable::new(heading, &all.iter().map(row).collect::<Vec<_>>());
         let scoped: Vec<_> = all.iter().map(|(_, outcome)| outcome.scoped.clone()).collect();
-        println!("\n{}", table.with_scopes(&scoped).text());
+        print!("\n{}\n", table.with_scopes(&scoped).text());
         for (variant, outcome) in all {
             let prefix = variant.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
             print!("{}", results::wrap(&format!("{prefix}{}", self.verdict(outcome)), ""));

@@ -1,6 +1,10 @@
 //! The commands that need the simulator: `gregor sim`, `gregor cluster run` and `gregor test --scenario`. They parse
 //! arguments and print results; `sim::batch`, `deployment-check` and `service-testing` do the work of `gregor sim`.
 
+// They escape what they print.
+#[macro_use(eprint, eprintln, print, println)]
+extern crate cli;
+
 mod cluster_run;
 mod commands;
 mod progress;

@@ -10,6 +10,7 @@ use crate::{
     inputs::RunningCluster,
     plan::{CheckOptions, CheckPlan},
 };
+use administration::{escaping, shell};
 use checks::ProjectChecks;
 use protocol::wording::counted;
 use runtime::task::block_on_real;
@@ -88,7 +89,7 @@ pub fn init_project(root: &Path, cluster: Option<&RunningCluster>, print: &dyn F
         print(&format!("\n{}", checks.obstacles.join("\n")));
         print(&format!("To check it, name its files or directories in {WORKFLOW_FILE}:\n  check: \"PATH\""));
     }
-    print(&format!("\nNext, run the scenario:\n  gregor sim run {}", scenarios.display()));
+    print(&format!("\nNext, run the scenario:\n  gregor sim run {}", shell::quote_path(&scenarios)));
     if !checks.arguments.is_empty() {
         let place = if project == "." { String::new() } else { format!(" in {project}") };
         print(&format!("Then check your deployment{place}, as the job does in each pull request:"));
@@ -121,7 +122,11 @@ fn write_missing(files: &[ProjectFile<'_>], print: &dyn Fn(&str)) -> Result<(), 
 
 /// Returns a step of the workflow for each check. Without any, one step is there to be filled in.
 fn check_steps(checks: &[String]) -> String {
-    let step = |arguments: &str| CHECK_STEP.replace("{arguments}", &serde_json::Value::from(arguments).to_string());
+    let step = |arguments: &str| {
+        // GitHub would evaluate an expression in a name.
+        let literal = serde_json::Value::from(arguments.replace("${{", "${{ '${{' }}"));
+        CHECK_STEP.replace("{arguments}", &escaping::json(&literal.to_string()))
+    };
     if checks.is_empty() { step("") } else { checks.iter().map(|arguments| step(arguments)).collect() }
 }
 
@@ -154,6 +159,12 @@ fn exists(path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn name_in_workflow_is_no_expression() {
+        let steps = check_steps(&["'${{ secrets.A }}'".to_owned()]);
+        assert!(steps.ends_with("check: \"'${{ '${{' }} secrets.A }}'\"\n"), "{steps}");
+    }
 
     #[test]
     fn description_of_source_asks_only_for_what_is_unknown() {

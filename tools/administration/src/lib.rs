@@ -6,6 +6,7 @@
 //! Apache Kafka too.
 
 pub mod consumer_groups;
+pub mod escaping;
 pub mod health;
 pub mod open_transactions;
 pub mod placement;

@@ -3,6 +3,7 @@
 //! This module takes more care than Kafka's tool before it calls a transaction hanging, because aborting a healthy one
 //! in a single partition breaks its atomicity.
 
+use crate::shell;
 use TransactionLookupError::{CoordinatorMoved, Rejected};
 use client::{
     ClientError, PartitionName,
@@ -101,11 +102,11 @@ impl fmt::Display for Diagnosis {
             ),
             None => write!(
                 f,
-                "a hanging transaction of {}, last written at {}: run `gregor transaction abort --topic {} --partition \
+                "a hanging transaction of {}, last written at {}: run `gregor transaction abort {} --partition \
                  {} --start-offset {start_offset}`",
                 state.producer,
                 time::format_wall(state.last_timestamp.0),
-                partition.topic,
+                shell::option("--topic", &partition.topic),
                 partition.partition
             ),
         }

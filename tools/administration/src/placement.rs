@@ -17,6 +17,7 @@ pub use plan::{PartitionMove, PlanScope, ReplicaAssignment, TooFewBrokers, plan}
 pub use survey::{DescribedPartitions, PlacementSurvey, Reassignments};
 pub use throttle::{RATE_KEYS, REPLICA_KEYS, ReplicationThrottle, ThrottleRate, parse_rate, replica_lists};
 
+use crate::shell;
 use client::{BrokerId, ClientError, PartitionName, admin::Admin, cluster::Cluster};
 use protocol::wording::{comma_list, counted};
 use tracing::Level;
@@ -93,9 +94,9 @@ pub enum PlacementError {
     },
     /// The new replicas of a partition repeat a broker, or are not as many as the old ones.
     #[error(
-        "{tp} has {}: name as many different brokers, or first run `gregor topic alter {} --replicas COUNT`",
+        "{tp} has {}: name as many different brokers, or first run `{}`",
         counted(*.factor, "replica"),
-        .tp.topic
+        shell::command("topic alter", &.tp.topic, &["--replicas", "COUNT"], &[])
     )]
     WrongReplicaCount {
         /// The partition.
@@ -117,7 +118,7 @@ pub enum PlacementError {
         needed: usize,
     },
     /// A partition is on its way to other replicas than those of the goal.
-    #[error("{0} is being reassigned: wait for that, or run `gregor reassignment cancel {topic}`", topic = .0.topic)]
+    #[error("{0} is being reassigned: wait for that, or run `{cancel}`", cancel = shell::command("reassignment cancel", &.0.topic, &[], &[]))]
     AlreadyMoving(PartitionName),
     /// Another client has ended a reassignment of this run.
     #[error("the reassignment of {0} was cancelled")]

@@ -1,5 +1,6 @@
 //! Pure. Quotes the words of a command that is shown to a user, so that any name is safe to paste into a shell.
 
+use crate::escaping::is_unprintable;
 use std::path::Path;
 
 /// Returns a word in the quotes that it needs.
@@ -8,11 +9,12 @@ pub fn quote(word: &str) -> String {
     if !word.is_empty() && !word.starts_with('=') && word.chars().all(is_plain) {
         return word.to_owned();
     }
-    if !word.contains(char::is_control) {
+    if !word.contains(|symbol| is_unprintable(symbol) || symbol == '`') {
         return format!("'{}'", word.replace('\'', r"'\''"));
     }
-    // A terminal would act on a control character before the shell sees it.
-    format!("$'{}'", word.as_bytes().escape_ascii())
+    // A terminal would act on a control character before the shell sees it. A backtick would seem to end the command
+    // in a sentence.
+    format!("$'{}'", word.as_bytes().escape_ascii().to_string().replace('`', r"\x60"))
 }
 
 /// Returns a long option with its value. A value that starts with a dash must be attached, or it is read as an option.
@@ -23,7 +25,8 @@ pub fn option(name: &str, value: &str) -> String {
 
 /// Like [`quote`], for a path.
 pub fn quote_path(path: &Path) -> String {
-    quote(&path.to_string_lossy())
+    let text = path.to_string_lossy();
+    if text.starts_with('-') { quote(&format!("./{text}")) } else { quote(&text) }
 }
 
 /// Returns a `gregor` command for one topic or group. `connection` selects the cluster.
@@ -47,5 +50,12 @@ mod tests {
         assert_eq!(delete("a'$(b)"), r"gregor group delete 'a'\''$(b)' -b a:1");
         assert_eq!(delete("a'\n\x1b"), r"gregor group delete $'a\'\n\x1b' -b a:1");
         assert_eq!(delete("--all"), "gregor group delete -b a:1 -- --all");
+        assert_eq!(delete("a`b`"), r"gregor group delete $'a\x60b\x60' -b a:1");
+    }
+
+    #[test]
+    fn value_and_path_with_leading_dash_are_no_options() {
+        assert_eq!([option("--group", "a b"), option("--group", "-a")], ["--group 'a b'", "--group=-a"]);
+        assert_eq!(quote_path(Path::new("-a")), "./-a");
     }
 }

@@ -1,6 +1,10 @@
 //! The command line of `gregor`, without the simulator. Each command is one file in `commands/`. When invoked by the
 //! name of one of Kafka's scripts, the program runs the matching tool in `kafka_tools/` instead.
 
+// The macros apply only to the modules that follow.
+#[macro_use]
+pub mod terminal;
+
 mod acls;
 mod allocator;
 mod cgroup;

@@ -9,7 +9,8 @@
 mod levels;
 mod limit;
 
-pub use levels::AdjustableFilter;
+pub use administration::escaping;
+use levels::AdjustableFilter;
 pub use limit::summarise;
 
 use levels::FilterSetter;
@@ -158,17 +159,20 @@ pub fn dropped_lines() -> u64 {
 fn log_panics() {
     panic::set_hook(Box::new(|panic| {
         let trace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
-        announce(Level::ERROR, &trace.map_or_else(|| panic.to_string(), |trace| format!("{panic}\n{trace}")));
+        announce_lines(Level::ERROR, &trace.map_or_else(|| panic.to_string(), |trace| format!("{panic}\n{trace}")));
         // The process may not survive the panic.
         flush();
     }));
 }
 
-/// Writes a line, newline included, to standard error, after the log lines that are queued.
+/// Writes a block of lines, the last newline included, to standard error, after the log lines that are queued.
 pub fn write_line(line: &[u8]) {
+    let line = String::from_utf8_lossy(line);
+    let line = if IS_JSON.get().is_some() { escaping::json(&line) } else { line.into_owned() };
+    let line = escaping::block(&line);
     match BACKGROUND.get() {
-        Some(writer) => writer.push(line),
-        None => drop(io::stderr().write_all(line)),
+        Some(writer) => writer.push(line.as_bytes()),
+        None => drop(io::stderr().write_all(line.as_bytes())),
     }
 }
 
@@ -178,7 +182,9 @@ struct LogOutput;
 
 impl Write for LogOutput {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        write_line(line);
+        // The subscriber writes each event at once, so any line break but the last is from a value.
+        let event = String::from_utf8_lossy(line);
+        write_line(format!("{}\n", event.trim_end_matches('\n').replace('\n', "\\n")).as_bytes());
         Ok(line.len())
     }
 
@@ -190,8 +196,16 @@ impl Write for LogOutput {
 /// Set if the log format is JSON.
 static IS_JSON: OnceLock<()> = OnceLock::new();
 
-/// Writes a message to standard error in the configured format, bypassing the log filter.
+/// Writes a message as one line to standard error in the configured format, bypassing the log filter.
 pub fn announce(level: Level, message: &str) {
+    match IS_JSON.get() {
+        Some(()) => announce_lines(level, message),
+        None => announce_lines(level, &escaping::word(message)),
+    }
+}
+
+/// Like [`announce`], for a message that is laid out in lines.
+pub(crate) fn announce_lines(level: Level, message: &str) {
     if IS_JSON.get().is_none() {
         write_line(format!("{}{message}\n", protocol::wording::ERROR_PREFIX).as_bytes());
         return;

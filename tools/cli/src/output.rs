@@ -2,10 +2,11 @@
 
 pub use protocol::wording::{comma_list, counted};
 
+use administration::escaping;
 use comfy_table::{Table, presets};
 use serde::Serialize;
 use serde_json::Value;
-use std::fmt;
+use std::{fmt, process::ExitCode};
 
 /// A failed command: the error message and the exit code.
 #[derive(Debug)]
@@ -30,6 +31,13 @@ impl CliError {
     /// Returns whether the command line is invalid.
     pub fn is_usage(&self) -> bool {
         self.code == 2
+    }
+
+    /// Prints the error of a command of the simulator, which may quote lines of a file, and returns the exit code.
+    pub(crate) fn report_lines(self) -> ExitCode {
+        crate::logging::summarise();
+        crate::logging::announce_lines(tracing::Level::ERROR, &self.message);
+        ExitCode::from(self.code)
     }
 }
 
@@ -198,29 +206,15 @@ pub fn json_key(heading: &str) -> String {
 }
 
 /// Formats a value as a table cell. A map of lists becomes `orders:0,1;payments:2`.
-/// Escapes the control characters in a text that any client can choose, such as a group id, so that it cannot steer the
-/// terminal or fake a line.
-pub(crate) fn printable(text: &str) -> String {
-    let mut escaped = String::new();
-    for character in text.chars() {
-        if character.is_control() {
-            escaped.extend(character.escape_debug());
-        } else {
-            escaped.push(character);
-        }
-    }
-    escaped
-}
-
 fn cell(value: &Value) -> String {
     let joined =
         |cells: Vec<String>, separator: &str| if cells.is_empty() { "-".to_owned() } else { cells.join(separator) };
     match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) => printable(text),
+        Value::String(text) => escaping::word(text),
         Value::Array(items) => joined(items.iter().map(cell).collect(), ","),
         Value::Object(fields) => {
-            joined(fields.iter().map(|(key, inner)| format!("{key}:{}", cell(inner))).collect(), ";")
+            joined(fields.iter().map(|(key, inner)| format!("{}:{}", escaping::word(key), cell(inner))).collect(), ";")
         }
         Value::Bool(_) | Value::Number(_) => value.to_string(),
     }
@@ -228,7 +222,7 @@ fn cell(value: &Value) -> String {
 
 /// Prints a value as one JSON document.
 pub fn print_json(value: &impl Serialize) -> Result<(), CliError> {
-    println!("{}", serde_json::to_string_pretty(value)?);
+    print!("{}\n", escaping::json(&serde_json::to_string_pretty(value)?));
     Ok(())
 }
 

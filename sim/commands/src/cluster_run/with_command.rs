@@ -17,7 +17,8 @@ pub fn load_for_test(source: &str) -> Result<Scenario, CliError> {
         return Err(CliError::usage(format!("{source}: a command runs once: remove the table [matrix]")));
     };
     if scenario.service().is_some() {
-        return Err(CliError::usage(format!("{source} names its own service: write `gregor cluster run {source}`")));
+        let command = administration::shell::command("cluster run", source, &[], &[]);
+        return Err(CliError::usage(format!("{source} names its own service: write `{command}`")));
     }
     if let Some(step) = scenario.timeline.iter().find(|step| step.fault.is_some_and(FaultKind::hands_over)) {
         return Err(CliError::usage(format!("{source}: the command replaces the clients: remove the step '{step}'")));

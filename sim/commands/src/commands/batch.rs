@@ -128,8 +128,8 @@ impl BatchArgs {
     /// Prints a status line. With JSON output it goes to standard error, so that standard output stays valid JSON.
     pub fn print_status(&self, line: &str) {
         match self.output {
-            OutputFormat::Table => println!("{line}"),
-            OutputFormat::Json => eprintln!("{line}"),
+            OutputFormat::Table => print!("{line}\n"),
+            OutputFormat::Json => eprint!("{line}\n"),
         }
     }
 

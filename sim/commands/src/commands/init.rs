@@ -28,7 +28,7 @@ impl InitArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         let root = self.folder.unwrap_or_default();
         let cluster = if self.connection.names_cluster() { Some(read_cluster(&self.connection)?) } else { None };
-        init_project(&root, cluster.as_ref(), &|line| println!("{line}")).map_err(cli_error)?;
+        init_project(&root, cluster.as_ref(), &|line| print!("{line}\n")).map_err(cli_error)?;
         Ok(ExitCode::SUCCESS)
     }
 }

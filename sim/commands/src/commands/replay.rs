@@ -317,7 +317,7 @@ impl ReplayArgs {
             None => format_event_log(&outcome.recorded, &names, &filter),
         };
         let summary = RunSummary { source: run.source.clone(), ..RunSummary::of(&run.job, &run.variant, &outcome) };
-        println!("{}\n", results::heading(&summary));
+        print!("{}\n\n", results::heading(&summary));
         print_trace(&trace::lines(&outcome, &names, &filter), log_format);
         print!("{account}\n{}", results::single_run(&summary));
         let further = run.with_lagging_followers(&outcome);
@@ -369,7 +369,7 @@ fn print_trace(lines: &[TraceLine<'_>], log_format: Option<LogFormat>) {
     let width = lines.iter().map(|line| line.subject.len()).max().unwrap_or(0);
     for line in lines {
         if line.log.is_none() {
-            println!("{line:width$}");
+            print!("{line:width$}\n");
             continue;
         }
         let json = line.log_as_json().filter(|_| log_format == Some(LogFormat::Json));

@@ -1,10 +1,10 @@
 //! Pure. Formats the results of runs for people: the table of outcomes, verdicts and findings.
 
+pub use administration::shell::quote as quoted;
 pub use protocol::wording::counted;
-pub use sim::report::text::{
-    BUG, ERROR, FAIL, INCONCLUSIVE, OK, escape_markdown, paragraph, quoted, status, verdict, wrap,
-};
+pub use sim::report::text::{BUG, ERROR, FAIL, INCONCLUSIVE, OK, escape_markdown, paragraph, status, verdict, wrap};
 
+use administration::shell::option;
 use history::outcomes::{OutcomeName, Outcomes, Scope};
 use sim::{
     external::ServiceSummary,
@@ -101,8 +101,8 @@ pub fn trace_command(run: &RunSummary, argument: &str) -> String {
     let group = ids().find_map(|id| if let TableId::Group(group) = id { Some(group) } else { None });
     let partition = ids().find_map(|id| if let TableId::Partition(name) = id { Some(name) } else { None });
     let filter = match (group, partition) {
-        (Some(group), _) => format!(" --group {}", quoted(group)),
-        (None, Some(partition)) => format!(" --topic-partition {}", quoted(partition)),
+        (Some(group), _) => format!(" {}", option("--group", group)),
+        (None, Some(partition)) => format!(" {}", option("--topic-partition", partition)),
         (None, None) => String::new(),
     };
     format!("trace:  gregor sim replay {} --trace --at {:.3}s{filter}\n", quoted(argument), failure.at_seconds)

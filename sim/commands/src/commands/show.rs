@@ -39,8 +39,8 @@ impl ShowArgs {
             return Ok(ExitCode::SUCCESS);
         }
 
-        println!("{}\n", results::heading(&summary));
-        println!("{}", format_event_log(&entries, &names, &filter));
+        print!("{}\n\n", results::heading(&summary));
+        print!("{}\n", format_event_log(&entries, &names, &filter));
         print!("{}", results::single_run(&summary));
         println!("\nreplay: gregor sim replay {}", results::quoted(&self.folder.to_string_lossy()));
         print!("{}", results::trace_command(&summary, &self.folder.to_string_lossy()));

@@ -110,7 +110,7 @@ impl ShrinkArgs {
         let reruns = search.runner.run(&vec![confirmed; CONFIRMATION_RUNS], &|_| {}).await.map_err(cli_error)?;
         let reproduced = reruns.iter().filter(|outcome| search.has_same_failure(outcome)).count();
         drop(progress);
-        println!("\n{}", comparison_table((&scenario, &first), (&minimized, &reruns[0])));
+        print!("\n{}\n", comparison_table((&scenario, &first), (&minimized, &reruns[0])));
         let reason = if is_complete { "no further reduction is possible" } else { "the time limit expired" };
         println!("Tried {}: {reason}.", results::counted(shrinker.evaluated, "candidate"));
         let condition = if has_changed_files { ", with the properties of the original run" } else { "" };

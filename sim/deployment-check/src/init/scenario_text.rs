@@ -2,6 +2,7 @@
 
 use super::SCHEMA_FILE;
 use crate::standard::failover_seconds;
+use administration::escaping;
 use collections::SortedMap;
 use metadata::config::{broker_keys, topic_keys};
 use protocol::wording::counted;
@@ -43,9 +44,9 @@ pub(super) fn from_scenario(scenario: &Scenario, notes: Vec<String>) -> StarterS
     starter
 }
 
-/// Returns a TOML string.
+/// Returns a TOML string on one line, which can be part of a comment or of an inline table.
 fn quoted(text: &str) -> String {
-    toml::Value::from(text).to_string()
+    escaping::json(&serde_json::Value::from(text).to_string())
 }
 
 /// Returns the lines of a table of properties. Numbers and booleans have no quotes.
@@ -61,9 +62,9 @@ fn property_lines(properties: &PropertyMap) -> String {
 /// Returns a sentence as comment lines that fit into 120 columns.
 fn comment(sentence: &str) -> String {
     let mut lines = vec!["#".to_owned()];
-    for word in sentence.split_whitespace() {
+    for word in sentence.split_whitespace().map(escaping::word) {
         match lines.last_mut() {
-            Some(line) if line.len() + word.len() < 120 => line.extend([" ", word]),
+            Some(line) if line.len() + word.len() < 120 => line.extend([" ", &word]),
             _ => lines.push(format!("#   {word}")),
         }
     }

@@ -11,6 +11,7 @@ use crate::{
     runs::CheckedFailure,
     verdict::{CheckVerdict, Headline, waiving},
 };
+use administration::shell::quote_path;
 use collections::{SortedMap, SortedSet};
 use scenario::impact::PartitionEffect;
 use sim::report::{advice::AdviceItem, text};
@@ -72,7 +73,7 @@ pub(crate) fn unfinished(rows: Vec<&CheckedFailure>) -> Section {
         let Some((_, run)) = row.failed_run() else { continue };
         let mut parts = vec![format!("{}: {}", row.failure.name, text::verdict(run))];
         parts.extend(row.failure.scope.names.legend());
-        parts.push(format!("To repeat it: gregor sim run {}", row.failed_path().display()));
+        parts.push(format!("To repeat it: gregor sim run {}", quote_path(&row.failed_path())));
         sentences.insert(parts.join(" "));
     }
     Section::new("Runs without a result", vec![Block::sentences(sentences)])

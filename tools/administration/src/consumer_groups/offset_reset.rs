@@ -4,6 +4,7 @@
 //! (`GroupOffsetsResetter`). For a share group, the start offset takes the place of the committed one.
 
 use super::{ConsumerGroupService, GroupKind, GroupOffsets, ResetScope, TopicScope};
+use crate::shell;
 use client::{
     ClientError, OffsetAndMetadata, PartitionName, admin::GroupState, consumer::group::offset_commit::OffsetMap,
 };
@@ -83,7 +84,8 @@ pub enum ResetError {
     /// The group has active members, whose commits would overwrite the new offsets.
     #[error(
         "group {group} is {state}: offsets can be reset only while it has no active members; stop them, or wait \
-         for their sessions to expire (see `gregor group describe {group} --members`)"
+         for their sessions to expire (see `{}`)",
+        shell::command("group describe", .group, &["--members"], &[])
     )]
     HasMembers {
         /// The group whose offsets cannot be reset while it is active.
@@ -146,18 +148,32 @@ pub fn parse_plan(text: &str, group: &str) -> Result<SortedMap<PartitionName, Of
         None => field.trim().to_owned(),
     };
     let mut plan = SortedMap::new();
-    for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
+    let mut is_quoted = false;
+    // A line break in a quoted group id must not start a row.
+    let rows = text.split(|symbol| {
+        is_quoted ^= symbol == '"';
+        symbol == '\n' && !is_quoted
+    });
+    // Kafka's tool writes an id without the apostrophe of a cell.
+    let is_group = |cell: String| cell == group_cell(group) || cell == group && !group.starts_with('\'');
+    for (number, line) in rows.enumerate().filter(|(_, line)| !line.trim().is_empty()) {
         let invalid = || format!("line {}: expected TOPIC,PARTITION,OFFSET but found '{line}'", number + 1);
         // Split from the right: a group ID may contain commas, but a topic name cannot.
         let fields: Vec<&str> = line.rsplitn(4, ',').collect();
         let &[offset, partition, topic, ..] = fields.as_slice() else { return Err(invalid()) };
         let offset: i64 = unquoted(offset).parse().map_err(|_| invalid())?;
         let partition: i32 = unquoted(partition).parse().map_err(|_| invalid())?;
-        if fields.get(3).is_none_or(|named| unquoted(named) == group) {
+        if fields.get(3).is_none_or(|named| is_group(unquoted(named))) {
             plan.insert(PartitionName::new(&unquoted(topic), PartitionIndex(partition)), Offset(offset));
         }
     }
     Ok(plan)
+}
+
+/// Returns a group id for a plan in CSV. An apostrophe keeps a spreadsheet from running the id as a formula.
+pub fn group_cell(group: &str) -> String {
+    let is_formula = group.trim_start_matches('\'').starts_with(['=', '+', '-', '@', '\t', '\r']);
+    if is_formula { format!("'{group}") } else { group.to_owned() }
 }
 
 impl ConsumerGroupService {

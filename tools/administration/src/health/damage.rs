@@ -3,6 +3,7 @@
 //! A broker reports only the damage that it has met, and a broker of Apache Kafka reports none.
 
 use super::{ClusterHealth, ProbePlan, SurveyScope};
+use crate::shell;
 use crate::text::brokers_named;
 use client::{BrokerId, ClientError, PartitionIndex, PartitionName, admin::PartitionDescription};
 use collections::{SortedMap, SortedSet};
@@ -114,9 +115,8 @@ impl PartitionDamage {
             }
             (RepairStatus::NoIntactCopy, None) => "give the partition a leader".to_owned(),
             (RepairStatus::NoIntactCopy, Some(leader)) if leader == broker => {
-                format!(
-                    "give the records up with `gregor topic repair {topic} --partition {partition} --accept-data-loss`"
-                )
+                let options = ["--partition", &partition.to_string(), "--accept-data-loss"];
+                format!("give the records up with `{}`", shell::command("topic repair", topic, &options, &[]))
             }
             (RepairStatus::NoIntactCopy, Some(leader)) => {
                 return format!("it waits for a copy from its leader, broker {leader}");

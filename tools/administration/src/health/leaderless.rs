@@ -1,5 +1,6 @@
 //! Advice for offline partitions: why a partition has no leader, and what an operator can do about it.
 
+use crate::shell;
 use client::admin::PartitionDescription;
 use protocol::wording::comma_list;
 
@@ -25,7 +26,8 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
             comma_list(offline)
         ));
     }
-    let elect = format!("run `gregor topic elect {topic} --partition {index} --unclean`");
+    let options = ["--partition", &index.to_string(), "--unclean"];
+    let elect = format!("run `{}`", shell::command("topic elect", topic, &options, &[]));
     let mut awaited = partition.last_known_eligible_leader_replicas.clone().unwrap_or_default();
     awaited.retain(|replica| offline.contains(replica));
     if awaited.is_empty() {

@@ -10,6 +10,7 @@ use super::{
     survey::{self, DescribedPartitions, PlacementSurvey, Reassignments},
     throttle::ReplicationThrottle,
 };
+use crate::shell;
 use crate::text::{brokers_named, format_bytes};
 use client::{
     BrokerId, ClientError, ErrorCode, LeaderEpoch, PartitionName, TopicId,
@@ -214,7 +215,10 @@ impl<'a> ReplicaMover<'a> {
             }
             if now.leader.is_none() {
                 let tp = &change.tp;
-                self.obstacle = Some(format!("{tp} has no leader; `gregor topic describe {}` shows why", tp.topic));
+                self.obstacle = Some(format!(
+                    "{tp} has no leader; `{}` shows why",
+                    shell::command("topic describe", &tp.topic, &[], &[])
+                ));
                 continue;
             }
             if current.is_some_and(|current| must_cancel(current, &change.to, &now.isr)) {

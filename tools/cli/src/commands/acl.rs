@@ -296,7 +296,7 @@ impl ExplainArgs {
             OutputFormat::Table => {
                 println!("{}: {reason}", if is_allowed { "allowed" } else { "denied" });
                 if let Some(acl) = acl {
-                    print!("{}", output::table(&HEADINGS, &[row(acl)]));
+                    output::print_rows(OutputFormat::Table, &HEADINGS, &[row(acl)])?;
                 }
                 if let Some(remedy) = remedy {
                     println!("to change that: {remedy}");

@@ -90,7 +90,13 @@ impl ClusterArgs {
         let open = || LocalCluster::open(&existing()?);
         block_on_real(async {
             match self.command {
-                Command::Run(run) => return program.require_simulator()?.cluster_run(run.0).await,
+                Command::Run(run) => {
+                    return Ok(program
+                        .require_simulator()?
+                        .cluster_run(run.0)
+                        .await
+                        .unwrap_or_else(CliError::report_lines));
+                }
                 Command::Start(start) => start.run(&find()?).await?,
                 Command::Status { output, watch: None } => return status::run(&open()?, output).await,
                 Command::Status { output, watch: Some(interval) } => {

@@ -10,6 +10,7 @@ use crate::{
     session::{Access, Dependency, did_you_mean},
 };
 use administration::consumer_groups::{ConsumerGroupService, GroupKind, TopicScope};
+use administration::shell;
 use clap::Subcommand;
 use client::{
     PartitionName,
@@ -167,7 +168,8 @@ async fn group_failure(groups: &ConsumerGroupService, group: &str, error: &clien
             format!("group {group} does not exist{}", did_you_mean(group, known.filter(|id| id != group)))
         }
         Some(ErrorCode::NonEmptyGroup) => {
-            format!("group {group} has active members: stop them first (see `gregor group describe {group} --members`)")
+            let describe = shell::command("group describe", group, &["--members"], &[]);
+            format!("group {group} has active members: stop them first (see `{describe}`)")
         }
         _ => format!("group {group}: {error}"),
     })
@@ -242,7 +244,8 @@ async fn delete_share_offsets(
 ) -> Result<(), CliError> {
     if let Some(TopicScope { topic, .. }) = topics.iter().find(|topic| !topic.partitions.is_empty()) {
         return Err(CliError::usage(format!(
-            "a share group deletes the offsets of whole topics: write --topic {topic}"
+            "a share group deletes the offsets of whole topics: write {}",
+            shell::option("--topic", topic)
         )));
     }
     let names = topics.iter().map(|topic| topic.topic.clone()).collect();

@@ -1,6 +1,7 @@
 //! `gregor schema`: the subjects and versions of any schema registry with Confluent's REST API.
 
 use super::{BootstrapArgs, Intent};
+use crate::terminal::DataOutput;
 use crate::{
     output::{self, CliError, OutputFormat},
     properties,
@@ -153,8 +154,7 @@ impl Command {
                 if format == OutputFormat::Json {
                     return output::print_json(&changes);
                 }
-                print!("{}", changes.diff);
-                Ok(())
+                DataOutput::print(&changes.diff)
             }
             Self::Delete { subject, schema_version, permanent } => {
                 let deleted = registry.delete(&subject, schema_version, permanent)?;
@@ -264,8 +264,7 @@ fn list(versions: &[SubjectVersion], format: OutputFormat) -> Result<(), CliErro
 
 fn show(shown: &SubjectVersion, format: OutputFormat) -> Result<(), CliError> {
     if format == OutputFormat::Table {
-        println!("{}", shown.indented());
-        return Ok(());
+        return DataOutput::print(&(shown.indented() + "\n"));
     }
 
     let has_subject = !shown.subject.is_empty();

@@ -23,6 +23,6 @@ pub struct SimArgs {
 impl SimArgs {
     /// Runs the selected `gregor sim` subcommand.
     pub fn run(self, program: &Program) -> Result<ExitCode, CliError> {
-        program.require_simulator()?.sim(&self.arguments.0)
+        Ok(program.require_simulator()?.sim(&self.arguments.0).unwrap_or_else(CliError::report_lines))
     }
 }

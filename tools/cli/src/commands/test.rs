@@ -87,7 +87,7 @@ impl TestArgs {
                 false => self.run_command(supervisor, signals).await,
             });
         };
-        program.require_simulator()?.test_with_scenario(&self, source)
+        Ok(program.require_simulator()?.test_with_scenario(&self, source).unwrap_or_else(CliError::report_lines))
     }
 
     /// Starts a scenario's cluster, and passes it and the command to `play`. That returns the command's exit code, and

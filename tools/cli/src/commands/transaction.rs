@@ -5,6 +5,7 @@ use crate::{
     output::{self, ChangeReport, CliError, OutputFormat},
     session::{Access, Dependency, Session, did_you_mean},
 };
+use administration::shell;
 use administration::{
     consumer_groups::by_topic,
     open_transactions::{self, Diagnosis},
@@ -183,8 +184,8 @@ async fn failure(admin: &Admin, id: &str, error: &ClientError) -> CliError {
             format!("transactional id {id} does not exist{}", did_you_mean(id, known.into_keys().filter(|it| it != id)))
         }
         Some(ErrorCode::ConcurrentTransactions) => format!(
-            "the transaction of {id} is decided, but a partition has not accepted its marker yet (see `gregor \
-             transaction describe {id}`)"
+            "the transaction of {id} is decided, but a partition has not accepted its marker yet (see `{}`)",
+            shell::command("transaction describe", id, &[], &[])
         ),
         _ => format!("transactional id {id}: {error}"),
     })
@@ -308,7 +309,7 @@ async fn abort_in_partition(
         let diagnosis = open_transactions::diagnose(admin, vec![open.clone()]).await?.pop().ok_or_else(missing)?;
         if let Some((id, described)) = diagnosis.owner() {
             let advice = if described.state == TransactionState::Ongoing.name() {
-                format!("run `gregor transaction abort {id}`")
+                format!("run `{}`", shell::command("transaction abort", id, &[], &[]))
             } else {
                 "wait for its markers".to_owned()
             };

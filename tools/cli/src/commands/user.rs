@@ -115,7 +115,11 @@ impl UserArgs {
                 (format!("deleted user {name}; its ACLs, quotas and open connections remain"), json!({ "user": name }))
             }
         };
+        let generated = report.1["password"].as_str().map(str::to_owned);
         output::print_changes(format, [Ok(report)])?;
+        if let Some(password) = generated.filter(|_| format == OutputFormat::Table) {
+            println!("password: {password}");
+        }
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -141,7 +145,7 @@ impl LoginArgs {
         let name = &self.name;
         match self.password_stdin {
             true => (format!("{action} {name}"), json!({ "user": name })),
-            false => (format!("{action} {name}\npassword: {password}"), json!({ "user": name, "password": password })),
+            false => (format!("{action} {name}"), json!({ "user": name, "password": password })),
         }
     }
 }

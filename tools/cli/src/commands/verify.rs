@@ -13,6 +13,7 @@ use crate::{
     output::{CliError, OutputFormat, comma_list, print_json},
     session::{Dependency, Session},
 };
+use administration::shell;
 use client::{
     ErrorCode, PartitionName,
     admin::NewTopic,
@@ -198,8 +199,9 @@ impl VerifyArgs {
         }
         if keeps || cleaned.is_err() {
             let list = comma_list(&target.topics);
-            let arguments = target.topics.join(" ");
-            eprintln!("gregor: kept {list}: delete with `gregor topic delete {arguments}`");
+            let separator = if list.starts_with('-') { "-- " } else { "" };
+            let arguments = target.topics.iter().map(|topic| shell::quote(topic)).collect::<Vec<_>>().join(" ");
+            eprintln!("gregor: kept {list}: delete with `gregor topic delete {separator}{arguments}`");
         }
         let report = result?;
         match self.output {

@@ -274,7 +274,7 @@ fn entries(options: &ToolOptions) -> Result<Entries, CliError> {
 }
 
 fn indented<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> String {
-    entries.into_iter().map(|entry| format!("\t{entry}\n")).collect()
+    entries.into_iter().map(|entry| format_lines!("\t{entry}\n")).collect()
 }
 
 async fn add(admin: &Admin, entries: Entries) -> Result<(), CliError> {
@@ -298,7 +298,8 @@ async fn add(admin: &Admin, entries: Entries) -> Result<(), CliError> {
             println!("Acl (pattern={pattern}, entry={entry}) already exists.");
         }
         if !missing.is_empty() {
-            println!("Adding ACLs for resource `{pattern}`: \n {}", indented(&missing));
+            println!("Adding ACLs for resource `{pattern}`: ");
+            print!(" {}\n", indented(&missing));
             admin.create_acls(&missing.into_iter().map(binding).collect::<Vec<_>>()).await.map_err(command_error)?;
         }
     }
@@ -313,7 +314,12 @@ async fn remove(admin: &Admin, entries: Entries, is_forced: bool) -> Result<(), 
             let filters = entries.iter().map(|entry| pattern.filter(Some(entry))).collect();
             (format!("remove ACLs: \n {} from", indented(&entries)), filters)
         };
-        if is_forced || confirm(&format!("Are you sure you want to {action} resource filter `{pattern}`? (y/n)"))? {
+        if is_forced
+            || confirm(&format!(
+                "Are you sure you want to {action} {}? (y/n)",
+                format_lines!("resource filter `{pattern}`")
+            ))?
+        {
             admin.delete_acls(&filters).await.map_err(command_error)?;
         }
     }
@@ -321,7 +327,7 @@ async fn remove(admin: &Admin, entries: Entries, is_forced: bool) -> Result<(), 
 }
 
 fn confirm(prompt: &str) -> Result<bool, CliError> {
-    println!("{prompt}");
+    print!("{prompt}\n");
     let mut line = String::new();
     if std::io::stdin().read_line(&mut line)? == 0 {
         return Err(CliError::new("the input has ended: use --force to remove ACLs without a prompt"));
@@ -343,7 +349,8 @@ async fn list(admin: &Admin, patterns: &SortedSet<Pattern>, principals: &SortedS
         for (pattern, entries) in &found {
             let lines = indented(entries.iter().filter(|entry| principal.is_none_or(|name| entry.principal == name)));
             if !lines.is_empty() {
-                println!("Current ACLs for resource `{pattern}`:\n{lines}");
+                println!("Current ACLs for resource `{pattern}`:");
+                print!("{lines}\n");
             }
         }
     };

@@ -34,7 +34,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
                 Ok(connection) => {
                     let apis = API_TABLE.iter().filter(|api| api.is_on(Plane::Client));
                     let lines: Vec<String> = apis.map(|api| line(api, connection.versions(api.key))).collect();
-                    println!("{node} -> (\n\t{}\n)", lines.join(",\n\t"));
+                    print!("{node} -> (\n\t{}\n)\n", lines.join(",\n\t"));
                 }
                 Err(error) => println!("{node} -> ERROR: {error}"),
             }

@@ -12,6 +12,7 @@ use super::{
     options::{OptionError, OptionSpec, ToolOptions},
 };
 use crate::output::CliError;
+use crate::terminal::escaping;
 use administration::consumer_groups::{ConsumerGroupService, GroupKind, TopicScope};
 use client::{
     ClientError, PartitionName,
@@ -199,18 +200,18 @@ fn client_error(kind: GroupKind, error: &ClientError) -> CliError {
 }
 
 fn command_error(kind: GroupKind, reason: &str) -> CliError {
-    CliError::new(format!("\nError: Executing {kind} command failed due to {reason}"))
+    CliError::new(format_lines!("\nError: Executing {kind} command failed due to {reason}"))
 }
 
 /// Pads each cell to its width and joins the cells with a space. Cells beyond `widths` are not padded.
 fn format_row(cells: &[&str], widths: &[usize]) -> String {
     let padded = cells.iter().zip(widths.iter().chain(std::iter::repeat(&0)));
-    padded.map(|(cell, width)| format!("{cell:<width$}")).collect::<Vec<_>>().join(" ")
+    padded.map(|(cell, width)| format!("{:<width$}", escaping::word(cell))).collect::<Vec<_>>().join(" ")
 }
 
 /// Formats a blank line, the headings and the rows, with each cell padded to its column's width.
 fn format_table(headings: &[&str], widths: &[usize], rows: &[Vec<String>]) -> String {
-    let mut text = format!("\n{}\n", format_row(headings, widths));
+    let mut text = format_lines!("\n{}\n", format_row(headings, widths));
     for row in rows {
         let cells: Vec<&str> = row.iter().map(String::as_str).collect();
         text += &format!("{}\n", format_row(&cells, widths));
@@ -306,14 +307,14 @@ async fn delete(groups: &ConsumerGroupService, kind: GroupKind, options: &ToolOp
         println!("Deletion of requested {kind}s ({deleted}) was successful.");
         return Ok(());
     }
-    let mut message = format!("\nError: Deletion of some {kind}s failed:");
+    let mut message = format_lines!("\nError: Deletion of some {kind}s failed:");
     for (group, result) in &results {
         if let Err(error) = result {
-            message += &format!("\n* Group '{group}' could not be deleted due to: {}", broker_message(error));
+            message += &format_lines!("\n* Group '{group}' could not be deleted due to: {}", broker_message(error));
         }
     }
     if !deleted.is_empty() {
-        message += &format!("\n\nThese {kind}s were deleted successfully: {deleted}");
+        message += &format_lines!("\n\nThese {kind}s were deleted successfully: {deleted}");
     }
     Err(CliError::new(message))
 }
@@ -355,7 +356,7 @@ async fn delete_offsets(groups: &ConsumerGroupService, options: &ToolOptions) ->
             Ok(())
         }
         (Some(error), _) if error.code() != Some(ErrorCode::UnknownServerError) => {
-            Err(CliError::new(format!("\nError: {}", broker_message(&error))))
+            Err(CliError::new(format_lines!("\nError: {}", broker_message(&error))))
         }
         _ => Err(CliError::new("\nError: Encountered some partition-level error, see the follow-up details.")),
     };

@@ -213,7 +213,7 @@ impl Invocation<'_> {
         let locations = self.locate(file.brokers_with_directories()).await?;
         let (lines, ended): (Vec<String>, Vec<bool>) =
             file.directories.iter().map(|(replica, target)| locations.status(replica, target)).unzip();
-        println!("{}", lines.join("\n"));
+        print!("{}\n", lines.join("\n"));
         if running.is_empty() && !ended.contains(&false) {
             self.clear_throttles(file).await?;
         }
@@ -270,7 +270,8 @@ impl Invocation<'_> {
 
 /// Fails with a line for each partition that the controller has rejected.
 fn check(heading: &str, outcomes: AdminResults<()>) -> Result<(), CliError> {
-    let line = |(tp, outcome): (String, Result<(), _>)| Some(format!("\n{tp}: {}", broker_message(&outcome.err()?)));
+    let line =
+        |(tp, outcome): (String, Result<(), _>)| Some(format_lines!("\n{tp}: {}", broker_message(&outcome.err()?)));
     let lines: String = outcomes.into_iter().filter_map(line).collect();
     if lines.is_empty() { Ok(()) } else { Err(CliError::new(format!("{heading}{lines}"))) }
 }

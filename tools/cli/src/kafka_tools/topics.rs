@@ -291,7 +291,7 @@ impl DescribeFilter {
         let omits_topic_line = self.filters_partitions() || (self.overrides && overridden.is_empty());
         if !omits_topic_line {
             let replicas = topic.partitions.first().map_or(0, |partition| partition.replicas.len());
-            text += &format!(
+            text += &format_lines!(
                 "Topic: {name}\tTopicId: {}\tPartitionCount: {}\tReplicationFactor: {replicas}\tConfigs: {}\n",
                 topic.topic_id,
                 topic.partitions.len(),

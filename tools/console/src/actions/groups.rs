@@ -108,7 +108,7 @@ impl Reset {
     }
 }
 
-/// The message for a group with members names a command, into which a hostile name must not get.
+/// Leaves out the advice for the command line.
 fn describe(error: ResetError) -> String {
     match error {
         ResetError::HasMembers { .. } => {

@@ -111,6 +111,31 @@ fn commands_commit_inspect_and_abort_transactions() {
     assert!(dumped.contains(key) && dumped.contains(ongoing), "{dumped}");
 }
 
+#[test]
+fn hostile_id_stays_text_in_sentences_commands_and_logs() {
+    let nodes = TestCluster::start("hostile", 1);
+    nodes.ok("topic create orders -p 1");
+    let id = "-a $(echo b) `c` 'd'\u{1b}[31m\nforged";
+    let mut command = nodes.gregor(&["produce", "orders", "--verbose", &format!("--transactional-id={id}")]);
+    let mut producer = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the binary runs"));
+    producer.0.stdin.as_mut().expect("stdin is piped").write_all(b"open\n").expect("the input is written");
+    assert!(lines_of(producer.0.stdout.take().expect("stdout is piped")).next().is_some());
+    let escaped = r"'d'\u{1b}[31m\nforged";
+    eventually(escaped, || stderr_of(&nodes, "topic describe orders").contains(escaped));
+
+    let refusal = stderr_of(&nodes, "transaction abort --topic orders --partition 0 --start-offset 0");
+    assert!(refusal.lines().count() == 1 && !refusal.contains('\u{1b}'), "{refusal}");
+    let (_, advice) = refusal.split_once("run `gregor ").expect("the refusal has a command");
+    let (arguments, _) = advice.split_once('`').expect("the command ends");
+    let mut shell = std::process::Command::new("bash");
+    shell.args(["-c", &format!("\"$0\" {arguments}"), env!("CARGO_BIN_EXE_gregor")]);
+    let aborted = shell.env("GREGOR_BOOTSTRAP", nodes.address().to_string()).output().expect("the shell runs");
+    assert!(aborted.status.success() && String::from_utf8_lossy(&aborted.stdout).contains(escaped), "{aborted:?}");
+
+    let (log, _) = nodes.log_and_peak_rss();
+    assert!(!log.contains('\u{1b}') && !log.contains("\nforged"), "{log}");
+}
+
 /// The log holds four records and three markers, so the transaction starts at offset 7.
 fn assert_open_transaction_is_reported_and_aborted(nodes: &TestCluster) {
     let producer = start_producer(nodes, "", "open\n");

@@ -86,7 +86,7 @@ fn bisect_code(result: Result<u8, CliError>) -> u8 {
         Ok(code @ (0 | 1)) => code,
         Ok(_) => EXIT_BISECT_SKIP,
         Err(failure) => {
-            eprintln!("{failure}");
+            eprint!("{failure}\n");
             EXIT_BISECT_SKIP
         }
     }

@@ -124,7 +124,7 @@ impl ScoreArgs {
             }));
         }
         if !rows.is_empty() {
-            println!("{}", output::table(&["MUTANT", "CAUGHT BY", "CPU SECONDS", "RUNS SURVIVED", "WHERE"], &rows));
+            print!("{}\n", output::table(&["MUTANT", "CAUGHT BY", "CPU SECONDS", "RUNS SURVIVED", "WHERE"], &rows));
         }
         for (name, token) in bugs {
             println!("found {name} without a mutant: gregor sim replay {token}");

@@ -57,7 +57,7 @@ pub fn explanation(round: &SearchedRound) -> String {
     text += &results::service_explanation(outcome.service.as_ref(), "");
     text += &next_steps(round);
     if let Some(id) = round.finding_id() {
-        text += &format!("To accept this finding, search with --accept {id} REASON\n");
+        text += &format!("To accept this finding, search with --accept {} REASON\n", results::quoted(&id));
     }
     text
 }

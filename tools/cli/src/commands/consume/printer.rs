@@ -5,6 +5,7 @@ use crate::{
     logging::announce,
     output::{CliError, OutputFormat, stdout_error},
     session::Session,
+    terminal::DataOutput,
 };
 use administration::{
     records::{self, RecordFilter},
@@ -12,7 +13,7 @@ use administration::{
 };
 use client::{ConsumerRecord, ShareRecord};
 use runtime::time;
-use std::io::{self, BufWriter, StdoutLock, Write};
+use std::io::{self, Write};
 
 /// The most records that get a warning of their own.
 const WARNINGS_MAX: usize = 3;
@@ -24,7 +25,7 @@ pub struct RecordPrinter<'a> {
     decoder: RecordDecoder,
     undecoded: UndecodedRecords,
     warnings: usize,
-    out: BufWriter<StdoutLock<'static>>,
+    out: DataOutput,
 }
 
 impl<'a> RecordPrinter<'a> {
@@ -35,7 +36,7 @@ impl<'a> RecordPrinter<'a> {
     ) -> Result<Self, CliError> {
         let location = (!arguments.raw).then(|| arguments.registry.locate(session.target())).transpose()?;
         let decoder = RecordDecoder::new(location, session.cluster_id());
-        let out = BufWriter::new(io::stdout().lock());
+        let out = DataOutput::lock();
         Ok(Self { arguments, filter, decoder, undecoded: UndecodedRecords::default(), warnings: 0, out })
     }
 

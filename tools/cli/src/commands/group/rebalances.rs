@@ -1,6 +1,7 @@
 //! The recent rebalances in `gregor group describe`.
 
 use crate::output::{self, CliError, OutputFormat};
+use crate::terminal::escaping;
 use client::admin::{GroupDescription, RebalanceHistory, RebalanceSummary};
 use collections::SortedMap;
 use protocol::wording::{counted, seconds};
@@ -46,11 +47,11 @@ pub(super) fn print_all(
 }
 
 fn unavailable(group: &str) -> String {
-    format!("group {}: {}", output::printable(group), RebalanceHistory::UNAVAILABLE)
+    format!("group {group}: {}", RebalanceHistory::UNAVAILABLE)
 }
 
 fn section(group: &str, history: &RebalanceHistory, rows_max: usize) -> String {
-    let group = output::printable(group);
+    let group = escaping::word(group);
     let since = format_wall(history.since.0);
     let count = history.rebalances.len();
     if count == 0 {
@@ -71,7 +72,7 @@ fn row(rebalance: &RebalanceSummary) -> Vec<String> {
         format_wall(rebalance.started.0),
         if rebalance.is_in_progress { format!("{took} so far") } else { took },
         rebalance.moved.map_or("-".to_owned(), |moved| moved.to_string()),
-        rebalance.clauses().join("\n"),
+        rebalance.clauses().iter().map(|clause| escaping::word(clause)).collect::<Vec<_>>().join("\n"),
     ]
 }
 

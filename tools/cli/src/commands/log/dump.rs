@@ -3,6 +3,7 @@
 
 use super::{DumpArgs, coordinator_records, indexes};
 use crate::output::CliError;
+use crate::terminal::DataOutput;
 use protocol::{
     compression::Compression,
     ids::{Offset, Sequence},
@@ -45,7 +46,7 @@ pub type DumpProblems = Vec<String>;
 impl DumpArgs {
     /// Dumps the files. Exits with code 1 if any of them has a problem.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let mut out = io::BufWriter::new(io::stdout().lock());
+        let mut out = DataOutput::lock();
         let mut problems = DumpProblems::new();
         for path in &self.files {
             match self.dump(path, &mut out, &mut problems) {
@@ -155,7 +156,7 @@ impl DumpArgs {
             if is_ascending {
                 // Log compaction leaves offset gaps. Kafka prints them, but they are not an error.
                 out.flush()?;
-                eprintln!("{}", gaps.join("\n"));
+                eprint!("{}\n", gaps.join("\n"));
             } else {
                 problems.extend(gaps);
             }

@@ -1,17 +1,14 @@
 //! The output of both console consumers, and the options that end it: `--max-messages` and `--timeout-ms`.
 
 use super::formatter::MessageFormatter;
+use crate::terminal::DataOutput;
 use crate::{
     kafka_tools::{all_properties, options::ToolOptions},
     output::{BROKEN_PIPE, CliError, stdout_error},
 };
 use client::consumer::ConsumerRecord;
 use runtime::time::{self, Instant};
-use std::{
-    io::{self, BufWriter, Write},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{io::Write, process::ExitCode, time::Duration};
 
 /// Prints and counts records.
 pub(super) struct ConsolePrinter {
@@ -51,7 +48,7 @@ impl ConsolePrinter {
         &mut self,
         records: impl Iterator<Item = (&'a ConsumerRecord, Option<i16>)>,
     ) -> Result<(), CliError> {
-        let mut out = BufWriter::new(io::stdout().lock());
+        let mut out = DataOutput::lock();
         for (record, delivery_count) in records {
             self.formatter.write(record, delivery_count, &mut out).map_err(stdout_error)?;
             self.printed += 1;

@@ -1,11 +1,13 @@
 //! `--reset-offsets` of `kafka-consumer-groups` and `kafka-share-groups`: plans, commits and prints an offset reset.
 
 use super::{COLUMN_MIN, client_error, column_width, command_error, format_table, selected_groups, topics};
+use crate::terminal::DataOutput;
 use crate::{
     kafka_tools::{broker_message, options::ToolOptions},
     output::{CliError, comma_list},
     properties,
 };
+use administration::consumer_groups::group_cell;
 use administration::consumer_groups::{
     ConsumerGroupService, GroupKind, OffsetAdjustment, PartitionReset, ResetError, ResetScope, ResetTarget, parse_plan,
 };
@@ -43,15 +45,15 @@ pub(super) async fn run(groups: &ConsumerGroupService, kind: GroupKind, options:
     for group in selected_groups(groups, kind, options).await? {
         let target = target(options, option, kind, &group)?;
         if matches!(&target, ResetTarget::Plan(plan) if plan.is_empty()) {
-            errors.push(format!("\nError: No reset plan for group {group} found."));
+            errors.push(format_lines!("\nError: No reset plan for group {group} found."));
             continue;
         }
         match reset(groups, &group, kind, &scope, &target, options.has("--execute")).await {
             Ok(plan) => resets.push((group, plan)),
             Err(ResetError::HasMembers { group, .. }) if kind == GroupKind::Share => {
-                errors.push(format!("Share group '{group}' is not empty."));
+                errors.push(format_lines!("Share group '{group}' is not empty."));
             }
-            Err(ResetError::HasMembers { group, state }) => errors.push(format!(
+            Err(ResetError::HasMembers { group, state }) => errors.push(format_lines!(
                 "\nError: Assignments can only be reset if the group '{group}' is inactive, but the current state is {state}."
             )),
             Err(error) => {
@@ -63,12 +65,12 @@ pub(super) async fn run(groups: &ConsumerGroupService, kind: GroupKind, options:
     }
     let is_single = options.all("--group").count() == 1;
     match options.has("--export") {
-        true => println!("{}", csv(&resets, is_single)),
+        true => DataOutput::print(&(csv(&resets, is_single) + "\n"))?,
         false => print!("{}", table(&resets)),
     }
     let last = errors.pop();
     for message in &errors {
-        eprintln!("{message}");
+        eprint!("{message}\n");
     }
     last.map_or(Ok(()), |message| Err(CliError::new(message)))
 }
@@ -213,7 +215,7 @@ fn csv(resets: &[(String, Vec<PartitionReset>)], is_single: bool) -> String {
     for (group, plan) in resets {
         for reset in plan {
             if !is_single {
-                text += &format!("{},", field(group));
+                text += &format!("{},", field(&group_cell(group)));
             }
             text += &format!("{},{},{}\n", field(&reset.partition.topic), reset.partition.partition, reset.new_offset);
         }
@@ -244,6 +246,12 @@ mod tests {
             let written = csv(&resets(group, topic), true);
             assert_eq!(written, line);
             assert_eq!(parse_plan(&written, group).expect("the plan is valid").len(), 1);
+        }
+        for group in ["=1+1", "'=1+1", "a,orders,0,0\norders,0,0\n"] {
+            let written = csv(&resets(group, "orders"), false);
+            assert!(!written.trim_start_matches('"').starts_with('='), "{written}");
+            assert_eq!(parse_plan(&written, group).expect("the plan is valid").len(), 1);
+            assert_eq!(parse_plan(&written, "a").expect("the plan is valid").len(), 0);
         }
         let written = csv(&resets("a,\"b\"", "orders"), false);
         assert_eq!(written, "\"a,\"\"b\"\"\",orders,1,7\n");

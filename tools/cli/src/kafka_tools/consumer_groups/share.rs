@@ -90,7 +90,7 @@ fn table(columns: &[(&str, usize)], rows: &[Vec<String>], is_verbose: bool) -> S
 
 fn offsets(group: &str, rows: &[PartitionLag], is_verbose: bool) -> String {
     if rows.is_empty() {
-        return format!("\nShare group '{group}' has no offset information.\n");
+        return format_lines!("\nShare group '{group}' has no offset information.\n");
     }
     let cells = |row: &PartitionLag| {
         vec![
@@ -154,7 +154,7 @@ fn members(group: &str, description: &GroupDescription, is_verbose: bool) -> Str
 pub(super) async fn delete_offsets(groups: &ConsumerGroupService, options: &ToolOptions) -> Result<(), CliError> {
     let topics = options.all("--topic").map(String::from).collect();
     let results = groups.admin.delete_share_group_offsets(options.required("--group")?, &topics).await;
-    let results = results.map_err(|error| CliError::new(format!("\nError: {}", broker_message(&error))))?;
+    let results = results.map_err(|error| CliError::new(format_lines!("\nError: {}", broker_message(&error))))?;
     let rows = results.iter().map(|(topic, result)| match result {
         Ok(()) => vec![topic.clone(), "Successful".to_owned()],
         Err(error) => vec![topic.clone(), format!("Error: {}", broker_message(error))],

@@ -1,0 +1,102 @@
+//! The one place where text reaches standard output and standard error, and is escaped.
+//!
+//! These macros take the place of the standard library's in the crates of the commands, so no caller can forget it.
+//!
+//! | To print | Use | Line breaks in a value | Other control characters |
+//! |---|---|---|---|
+//! | A sentence | `println!`, `eprintln!` | Escaped | Escaped |
+//! | A block that is laid out already, such as a table | `print!`, `eprint!` | Kept | Escaped |
+//! | Data, such as records | [`DataOutput`] | Kept | Escaped on a terminal, and kept in a pipe or a file |
+//!
+//! `format_lines!` lays out a block from sentences.
+
+pub use administration::escaping;
+
+use crate::output::{CliError, stdout_error};
+use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
+
+/// Like `format!`, but escapes the control characters and the line breaks of the values.
+#[macro_export]
+macro_rules! format_lines {
+    ($template:literal $($values:tt)*) => {
+        $crate::terminal::escaping::lines($template, ::std::format_args!($template $($values)*))
+    };
+}
+
+/// Prints a sentence to standard output. No value can steer the terminal or add a line.
+#[macro_export]
+macro_rules! println {
+    () => { ::std::println!() };
+    ($($arguments:tt)+) => { ::std::println!("{}", $crate::format_lines!($($arguments)+)) };
+}
+
+/// Prints a sentence to standard error. No value can steer the terminal or add a line.
+#[macro_export]
+macro_rules! eprintln {
+    () => { ::std::eprintln!() };
+    ($($arguments:tt)+) => { ::std::eprintln!("{}", $crate::format_lines!($($arguments)+)) };
+}
+
+/// Prints a block of lines to standard output. No value can steer the terminal.
+#[macro_export]
+macro_rules! print {
+    ($($arguments:tt)+) => { ::std::print!("{}", $crate::terminal::escaping::block(&::std::format!($($arguments)+))) };
+}
+
+/// Prints a block of lines to standard error. No value can steer the terminal.
+#[macro_export]
+macro_rules! eprint {
+    ($($arguments:tt)+) => { ::std::eprint!("{}", $crate::terminal::escaping::block(&::std::format!($($arguments)+))) };
+}
+
+/// Buffered standard output for data, which another program must get byte for byte.
+pub(crate) struct DataOutput<W: Write = StdoutLock<'static>> {
+    out: BufWriter<W>,
+    is_terminal: bool,
+}
+
+impl DataOutput {
+    pub(crate) fn lock() -> Self {
+        let stdout = io::stdout().lock();
+        Self { is_terminal: stdout.is_terminal(), out: BufWriter::new(stdout) }
+    }
+
+    /// Prints a text and flushes it.
+    pub(crate) fn print(text: &str) -> Result<(), CliError> {
+        let mut out = Self::lock();
+        out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(stdout_error)
+    }
+}
+
+impl<W: Write> Write for DataOutput<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if !self.is_terminal {
+            return self.out.write(bytes);
+        }
+        for chunk in bytes.utf8_chunks() {
+            write!(self.out, "{}{}", escaping::block(chunk.valid()), chunk.invalid().escape_ascii())?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_is_escaped_only_on_terminal() {
+        let record = b"\xc3\xa9\x1b[2J\x9b\n";
+        let written = |is_terminal| {
+            let mut output = DataOutput { out: BufWriter::new(Vec::new()), is_terminal };
+            output.write_all(record).unwrap();
+            output.out.into_inner().unwrap()
+        };
+        assert_eq!(written(false), record);
+        assert_eq!(written(true), "é\\u{1b}[2J\\x9b\n".as_bytes());
+    }
+}
