@@ -103,7 +103,7 @@ func (o Options) unmet(c *Cluster) (options []string) {
 // Cluster holds the addresses of a cluster and the state of its nodes.
 type Cluster struct {
 	BootstrapServers string            `json:"bootstrap_servers"` // Comma-separated.
-	HTTP             string            `json:"http"`              // The URL of the control API.
+	HTTP             string            `json:"http"`              // The URL of the control API; with SASL, it has a password.
 	Directory        string            `json:"directory"`         // The nodes' data and logs.
 	Environment      map[string]string `json:"environment"`       // Variables for a service in another process.
 	SecurityProtocol string            `json:"security_protocol"` // Such as "PLAINTEXT" or "SASL_SSL".

@@ -42,7 +42,7 @@ async function send(address, method, route, { query = {}, body } = {}) {
       request.on('response', resolve).on('error', reject).end(body && JSON.stringify(snakeCase(body))))
     for await (const chunk of response.setEncoding('utf8')) text += chunk
   } catch (cause) {
-    throw new GregorError(`cannot reach the cluster at ${address}: ${cause.code ?? cause.message}`, { cause })
+    throw new GregorError(`cannot reach the cluster at ${url.origin}: ${cause.code ?? cause.message}`, { cause })
   }
   const status = response.statusCode
   const result = /json/.test(response.headers['content-type']) ? JSON.parse(text) : { error: text }

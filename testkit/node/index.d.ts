@@ -198,7 +198,7 @@ export interface ClientRequest {
 
 export interface ClusterDescription {
   bootstrapServers: string
-  /** The URL of the control API. */
+  /** The URL of the control API. With SASL, it has a user and a password. */
   http: string
   /** The nodes' data and logs. */
   directory: string

@@ -274,6 +274,27 @@ def test_password_stays_out_of_the_run_directory(sim, postgres, monkeypatch):
     sim.run("run", folder, exits=(FAILED,))
 
 
+def test_passwords_of_the_command_become_references_that_a_rerun_names(sim, monkeypatch):
+    variables = ["env", "DB_PASSWORD=sesame-1", "CACHE=redis://app:sesame-2@localhost:{port}"]
+    script = 'echo "$DB_PASSWORD $CACHE"; test "$DB_PASSWORD" = "$(echo 1-emases | rev)" && exec "$@"'
+    command = [*variables, "sh", "-c", script, "sh", *python("relay", "--commit-first")]
+    options = [*TOPICS, "--scram-user", "ann:sesame-3", "--setup", "PGPASSWORD=sesame-4 env"]
+    only = ["--settles-within", "3s", "--only", "hold Produce 1 and kill when exposed"]
+    printed = "".join(sim.run("service", *options, *only, "--", *command, exits=(FAILED,)))
+    assert "sesame" not in printed
+    files = [path for path in (sim.directory / "gregor-runs").rglob("*") if path.is_file()]
+    assert [path.name for path in files if b"sesame" in path.read_bytes()] == []
+    folder = next(path.parent for path in files if path.name == "run.json")
+    assert "{env:DB_PASSWORD} redis://app:{env:CACHE_PASSWORD}@" in (folder / "service-1.log").read_text()
+    sim.assert_replays(folder)
+
+    names = ["CACHE_PASSWORD", "DB_PASSWORD", "GREGOR_PASSWORD", "GREGOR_SCRAM_ANN_PASSWORD"]
+    assert f"set {', '.join(names)}" in " ".join("".join(sim.run("run", folder, exits=(UNUSABLE,))).split())
+    for name in names:
+        monkeypatch.setenv(name, "sesame-1")
+    sim.run("run", folder, exits=(FAILED,))
+
+
 def test_service_that_bypasses_the_proxy_is_refused(sim):
     _, stderr = sim.run("service", *TOPICS, "--database", "localhost:1", "--", *python("relay"), exits=(UNUSABLE,))
     assert "give it {database}" in stderr

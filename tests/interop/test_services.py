@@ -42,7 +42,7 @@ PAYMENTS = shlex.join(python("payments"))
 ROWS = ["--input-topic", "in", "--effects", PAYMENTS, "--delivers", "exactly-once"]
 ROW_COUNT = ["--input-topic", "in", "--check", f'test "$(wc -l)" -eq "$({PAYMENTS} | wc -l)"']
 SAMPLES = ["--samples", SERVICES / "orders.jsonl", "--id-field", "order", "--key-field", "customer"]
-FAN_OUT = [*TOPICS, "--output-topic", "audit", *SAMPLES]
+FAN_OUT = [*TOPICS, "--output-topic", "audit", "--filters", *SAMPLES]
 #: The id is a number, so only a decoded output shows it.
 AVRO = [*TOPICS, "--value-schema", SERVICES / "order.avsc", "--value", '{"order": {number}, "item": "lamp"}']
 

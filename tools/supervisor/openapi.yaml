@@ -4,8 +4,11 @@ info:
   version: "1"
   license: { name: Apache-2.0, identifier: Apache-2.0 }
   description: |
-    Controls a local cluster of `gregor test` or `gregor cluster start`. It listens on the loopback interface and has no
-    authentication. A request whose `Host` is not a loopback name, or whose `Origin` is another site, gets a 403.
+    Controls a local cluster of `gregor test` or `gregor cluster start`. It listens on the loopback interface.
+    A request whose `Host` is not a loopback name, or whose `Origin` is another site, gets a 403.
+
+    If the cluster has `--sasl`, a request without the API's password gets a 401. The URL in `GREGOR_HTTP` and in the
+    cluster's `http` then has the user and the password, which curl sends by itself.
 
     Every failure has an `Error` as its body: 400 for a bad field, 404 for something that does not exist, 409 for an
     action that the cluster's state does not allow, 504 after a timeout, and 500 for a failure of the host.
@@ -13,6 +16,7 @@ servers:
   - url: http://localhost:{port}
     description: The address in `GREGOR_HTTP`.
     variables: { port: { default: "9643" } }
+security: [{}, { password: [] }]
 paths:
   /v1/cluster:
     get:
@@ -240,6 +244,8 @@ paths:
       responses:
         "200": { description: The document, content: { application/yaml: {} } }
 components:
+  securitySchemes:
+    password: { type: http, scheme: basic, description: "Only with `--sasl`: the user `gregor`, and the password in the API's URL." }
   parameters:
     Selector:
       name: selector
@@ -285,7 +291,10 @@ components:
       required: [bootstrap_servers, http, directory, environment, client_properties, librdkafka_properties, schema_registry_url_file, nodes]
       properties:
         bootstrap_servers: { type: string, examples: ["localhost:21092,localhost:21099"] }
-        http: { type: string, examples: ["http://localhost:21090"] }
+        http:
+          type: string
+          description: The URL of this API. With SASL, it has a user and a password.
+          examples: ["http://localhost:21090", "http://gregor:PASSWORD@localhost:21090"]
         directory: { type: string }
         environment:
           { type: object, additionalProperties: { type: string }, description: The variables that `gregor test` gives its command. }

@@ -24,6 +24,7 @@ use crate::{
     input,
     made_ids::{LearnedIds, MadeIds},
     obstacle::Obstacle,
+    secrets::{Masks, Secrets, Variables},
 };
 use bytes::{Bytes, BytesMut};
 use collections::SortedMap;
@@ -104,10 +105,25 @@ struct Sockets {
     is_incomplete: AtomicBool,
     tls: Option<ServiceTls>,
     logins: Logins,
+    secrets: Secrets,
+    masks: Arc<Masks>,
     /// The same as the harness has. With these, the traffic of a database can be read without entering the recording.
     made_ids: Lock<MadeIds>,
     /// How many processes of the service have started.
     starts: AtomicU32,
+}
+
+/// Returns the scenario as a harness sees it and a run directory stores it: with references in place of its passwords.
+pub fn without_secrets(scenario: &Scenario) -> Scenario {
+    let mut scenario = scenario.clone();
+    Secrets::take_from(&mut scenario, &environment());
+    scenario
+}
+
+fn environment() -> Variables {
+    std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect()
 }
 
 impl Host {
@@ -117,7 +133,10 @@ impl Host {
     /// # Errors
     /// There is no free port, or the temporary directory cannot be written.
     pub async fn open(scenario: &Scenario) -> io::Result<(Self, HostLink)> {
-        let service = scenario.service().expect("the scenario has a service");
+        let environment = environment();
+        let mut hidden = scenario.clone();
+        let secrets = Secrets::take_from(&mut hidden, &environment);
+        let service = &secrets.reveal_service(hidden.service().expect("the scenario has a service"));
         let (commands, commanded) = mpsc::unbounded_channel();
         let (reported, events) = mpsc::unbounded_channel();
         let sockets = Arc::new(Sockets {
@@ -131,10 +150,13 @@ impl Host {
             is_incomplete: AtomicBool::new(false),
             tls: service.tls.then(ServiceTls::new).transpose()?,
             logins: Logins::new(service),
+            masks: Arc::new(secrets.masks(&environment)),
+            secrets,
             // The proxy of a database takes this lock while it holds that of its connection.
             made_ids: Lock::new(LockRank::ServiceProcesses, MadeIds::default()),
             starts: AtomicU32::new(0),
         });
+        sockets.or_fail(sockets.secrets.check_complete());
         let mut ports = vec![Vec::new(); service.clients as usize + 1];
         let mut tasks = Vec::new();
         for (instance, ports) in ports.iter_mut().enumerate() {
@@ -152,10 +174,10 @@ impl Host {
         let http_input = sockets.or_fail(HttpInput::new(service));
         let webhook = sockets.or_fail(Webhook::listen(scenario).await);
         let database_ports = sockets.or_fail(database::listen(scenario).await);
-        let mut processes = Processes::new(service, (&ports, registry_url), files, reported)?;
+        let mut processes = Processes::new(service, (&ports, registry_url), files, sockets.masks.clone(), reported)?;
         processes.define("PORT", "{port}", http_input.ports.iter().map(u16::to_string).collect());
         processes.define("WEBHOOK_URL", "{webhook}", webhook.urls.clone());
-        sockets.or_fail(database::define_addresses(service, &database_ports, &mut processes));
+        database::define_addresses(service, &database_ports, &mut processes);
         if !sockets.is_incomplete.load(Relaxed) {
             sockets.or_fail(database::copy_templates(service, processes.run.number).await);
         }
@@ -190,7 +212,7 @@ impl Host {
         self.tasks.push(task::spawn("output-mirror", async move {
             let mut mirrored = String::new();
             loop {
-                let latest: String = processes.latest_output().collect();
+                let latest = processes.masks.hide_in_log(&String::from_iter(processes.latest_output()));
                 if latest != mirrored && std::fs::write(&path, &latest).is_ok() {
                     mirrored = latest;
                 }
@@ -241,7 +263,9 @@ async fn execute(
                 // The connection may have closed.
                 sockets.undecided.lock().remove(&number).and_then(|waiting| waiting.send(passes).ok());
             }
-            HostCommand::Run { command, stdin } => processes.run(&command, &stdin),
+            HostCommand::Run { command, stdin } => {
+                processes.run(&Vec::from_iter(command.iter().map(|word| sockets.secrets.reveal(word))), &stdin);
+            }
             HostCommand::Probe { instance, incarnation } => http_input.probe(&sockets, instance, incarnation),
             HostCommand::Request { instance, request } => http_input.request(&sockets, instance, request),
             HostCommand::Send { connection, frame } => {

@@ -1,6 +1,6 @@
 //! Runs with a user's service. Each has its own process and takes real time, and only its recording repeats it exactly.
 
-use crate::{LiveFiles, Recording, harness::RunStatus, oracle, password};
+use crate::{LiveFiles, Recording, harness::RunStatus, oracle, without_secrets};
 use collections::SortedSet;
 use protocol::wording::counted;
 use runtime::{disk::Disk, task::block_on_real, time};
@@ -32,7 +32,8 @@ pub fn needs_baseline(scenario: &Scenario) -> bool {
 pub fn without_faults(scenario: &Scenario) -> Scenario {
     let mut scenario = Scenario { timeline: Vec::new(), marks: Vec::new(), ..scenario.clone() };
     if let Some(service) = scenario.service_mut() {
-        service.expected = None;
+        // Stated outputs already say which inputs have none.
+        service.filters |= service.expected.take().is_some();
         service.rounds = None;
     }
     scenario.expect.remove_minimums();
@@ -109,6 +110,26 @@ pub fn filtered_inputs(scenario: &Scenario, summary: &ServiceSummary) -> usize {
     scenario.input_count().saturating_sub(with_output.len())
 }
 
+/// Fails a run without faults in which inputs have no output, unless the user has said that the service filters. Every
+/// other run is compared with such a run, and so would never miss those inputs.
+pub fn blame_dropped_inputs(scenario: &Scenario, outcome: &mut RunOutcome) {
+    let Some(service) = scenario.service().filter(|_| scenario.timeline.is_empty() && outcome.has_passed()) else {
+        return;
+    };
+    // A service may refuse a submission, and the oracle reports those that it has acknowledged.
+    if service.filters || service.expected.is_some() || service.takes_submissions() {
+        return;
+    }
+    let dropped = outcome.service.as_ref().map_or(0, |summary| filtered_inputs(scenario, summary));
+    if dropped > 0 {
+        outcome.failure = Some(unusable(format!(
+            "{LOSES_WITHOUT_FAULT}: there is no output for {dropped} of {}. If it drops them on purpose, write \
+             --filters, or filters = true in a scenario",
+            counted(scenario.input_count(), "input")
+        )));
+    }
+}
+
 fn describe_filtering(scenario: &Scenario, summary: &ServiceSummary) -> Option<ServiceWarning> {
     let filtered = filtered_inputs(scenario, summary);
     let text = format!("even without faults, {filtered} of the inputs have no output, and count as filtered");
@@ -163,7 +184,7 @@ pub fn run_here(
     if is_unusable(&outcome) || !(records || (!outcome.has_passed() && folder.is_some())) {
         return Ok(outcome);
     }
-    password::hide_in_addresses(scenario);
+    *scenario = without_secrets(scenario);
     let options = RunOptions { record: folder.is_some(), ..RunOptions::default() };
     let replayed = crate::replay(scenario, job.seed, recording.clone(), options);
     outcome.recorded = replayed.recorded;
@@ -250,7 +271,9 @@ pub(crate) struct ServiceRunner {
 
 impl ServiceRunner {
     pub fn new(name: &str) -> Result<Self, BatchError> {
-        Ok(Self { name: name.to_owned(), scratch: TempDir::with_prefix("gregor-scenarios-")?, started: Cell::new(0) })
+        // The scenarios in it have the service's passwords.
+        let scratch = supervisor::private_temporary_directory("gregor-scenarios-", &std::env::temp_dir())?;
+        Ok(Self { name: name.to_owned(), scratch, started: Cell::new(0) })
     }
 
     /// Runs a scenario, and keeps nothing but its result.

@@ -324,7 +324,7 @@ impl Comparison {
     /// Keeps an acknowledged input without any output from passing as filtered.
     fn find_dropped_submissions(&mut self, service: &ServiceWorkload, journal: &Journal, observation: &Observation) {
         let Some(topic) = self.counts.keys().find(|topic| !service.dead_letter.contains(topic)) else { return };
-        if observation.is_partial || observation.are_effects_unknown {
+        if service.filters || observation.is_partial || observation.are_effects_unknown {
             return;
         }
         for id in journal.submissions.keys() {

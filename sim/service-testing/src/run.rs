@@ -5,8 +5,8 @@ use crate::{
     explanation::output_paragraph,
     gateway::{EventSource, Pacer, Recording},
     host::CUT,
-    jobs::is_unusable,
-    obstacle,
+    jobs::{blame_dropped_inputs, is_unusable},
+    obstacle, without_secrets,
 };
 use runtime::{sync::mpsc, task, time};
 use scenario::{Defaults, Scenario};
@@ -90,14 +90,19 @@ pub async fn run_live(scenario: &Scenario, seed: u64, files: LiveFiles<'_>) -> i
     let (pacer, source) = Pacer::start(link.events)?;
     let start_date_ms = time::wall_now();
     let ports = link.ports.clone();
-    let scenario = with_short_waits(scenario);
+    let scenario = with_short_waits(&without_secrets(scenario));
     let harness = Harness::simulated(&scenario, (link.ports, link.commands), source);
     if let Some(path) = files.status {
         harness.report_status_to(host.mirror_status(path.to_owned()));
     }
     let options =
         RunOptions { external: Some(Arc::new(harness)), start_date_ms: Some(start_date_ms), ..RunOptions::default() };
-    let ran = task::blocking(move || run::run(&scenario, seed, options)).await;
+    let judge = move || {
+        let mut outcome = run::run(&scenario, seed, options);
+        blame_dropped_inputs(&scenario, &mut outcome);
+        outcome
+    };
+    let ran = task::blocking(judge).await;
     let output = host.close().await;
     if let Some(path) = files.output {
         // The verdict does not depend on the file.

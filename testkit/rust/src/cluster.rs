@@ -80,7 +80,7 @@ impl ClusterOptions<'_> {
 pub struct Cluster {
     /// The brokers' addresses, comma-separated.
     pub bootstrap_servers: String,
-    /// The URL of the control API.
+    /// The URL of the control API. With SASL, it has a user and a password.
     pub http: String,
     /// The nodes' data and logs.
     pub directory: PathBuf,

@@ -1,5 +1,6 @@
 //! Calls the control API. It is on the loopback interface, so a client needs no TLS, proxy or redirect.
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::{
@@ -31,15 +32,19 @@ pub(crate) fn send<T: DeserializeOwned>(
         Arguments::Query(fields) => (query(fields), String::new()),
         Arguments::Body(fields) => (String::new(), Value::Object(without_nulls(fields).collect()).to_string()),
     };
-    let host = url.trim_start_matches("http://").trim_end_matches('/');
+    let authority = url.trim_start_matches("http://").trim_end_matches('/');
+    let (authorization, host) = match authority.rsplit_once('@') {
+        Some((login, host)) => (format!("Authorization: Basic {}\r\n", STANDARD.encode(login)), host),
+        None => (String::new(), authority),
+    };
     // With HTTP/1.0 the response is not chunked, and ends with the connection.
     let request = format!(
-        "{method} {path}{query} HTTP/1.0\r\nHost: {host}\r\nContent-Type: application/json\r\n\
+        "{method} {path}{query} HTTP/1.0\r\nHost: {host}\r\n{authorization}Content-Type: application/json\r\n\
          Content-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    let response =
-        exchange(host, &request, timeout).map_err(|error| format!("cannot reach the cluster at {url}: {error}"))?;
+    let response = exchange(host, &request, timeout)
+        .map_err(|error| format!("cannot reach the cluster at http://{host}: {error}"))?;
     let (head, body) = response.split_once("\r\n\r\n").ok_or_else(|| format!("{method} {path} got no response"))?;
     let status = head.split(' ').nth(1).unwrap_or_default();
     if status != "200" {

@@ -38,10 +38,7 @@ impl AccessPolicy {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         let address = self.advertised.clone().unwrap_or_else(|| address.to_string());
-        match &self.password {
-            Some(password) => format!("http://{USER}:{}@{address}", utf8_percent_encode(password, NON_ALPHANUMERIC)),
-            None => format!("http://{address}"),
-        }
+        url_of(&address, self.password.as_deref())
     }
 
     pub(crate) fn check(&self, headers: &HeaderMap) -> Result<(), ApiError> {
@@ -50,7 +47,7 @@ impl AccessPolicy {
             return Err(Code::Forbidden.with("The registry serves no requests of web pages"));
         }
         match &self.password {
-            Some(password) if !is_authorized(text(header::AUTHORIZATION), password) => Err(Code::Unauthorized
+            Some(password) if !is_authorized(headers, password) => Err(Code::Unauthorized
                 .with("The registry needs the user gregor and its password: use the whole URL that gregor printed")),
             None if !self.admits_host(text(header::HOST), is_browser(headers)) => Err(Code::Forbidden
                 .with("The header Host may name another site: use an IP address, or give the registry a password")),
@@ -68,8 +65,17 @@ impl AccessPolicy {
     }
 }
 
-/// Takes the same time wherever the passwords differ.
-fn is_authorized(given: &str, password: &str) -> bool {
+/// Returns the URL of a server at `HOST:PORT`, with the credentials that [`is_authorized`] expects.
+pub fn url_of(address: &str, password: Option<&str>) -> String {
+    match password {
+        Some(password) => format!("http://{USER}:{}@{address}", utf8_percent_encode(password, NON_ALPHANUMERIC)),
+        None => format!("http://{address}"),
+    }
+}
+
+/// Returns whether a request has the user `gregor` and this password. Takes the same time wherever the passwords differ.
+pub fn is_authorized(headers: &HeaderMap, password: &str) -> bool {
+    let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let expected = format!("Basic {}", STANDARD.encode(format!("{USER}:{password}")));
     let difference = given.bytes().zip(expected.bytes()).fold(0, |bits, (one, other)| bits | (one ^ other));
     given.len() == expected.len() && std::hint::black_box(difference) == 0

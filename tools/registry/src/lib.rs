@@ -13,6 +13,8 @@ mod record;
 mod state;
 mod store;
 
+pub use access::{is_authorized, url_of};
+
 use client::ClusterOptions;
 use runtime::{http::GracePeriods, net::Listener, sync::Shutdown, task};
 use schemas::{Format, Reference};

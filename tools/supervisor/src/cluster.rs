@@ -1,5 +1,6 @@
 //! A cluster of real node processes on this host. Each node has a subdirectory with its properties, log and pid file.
 
+mod access;
 mod directory;
 mod lock;
 mod nodes;
@@ -71,8 +72,12 @@ pub struct LocalCluster {
     pub cluster_id: String,
     /// The brokers, followed by the dedicated controllers.
     pub nodes: Vec<LocalNode>,
-    /// The security of the client listeners, and without a proxy of the inter-broker listeners.
+    /// The security of the client listeners.
     security: SecurityFlags,
+    /// Whether SASL also covers the controllers, and the replication behind the proxy. A directory of version 0.2 or
+    /// earlier lacks that until [`Self::close_to_other_users`] finds all its nodes stopped.
+    #[serde(default)]
+    nodes_log_in: bool,
     /// `None` for free ports.
     base_port: Option<u16>,
     /// The port that the control API prefers.
@@ -160,6 +165,7 @@ impl LocalCluster {
             cluster_id: node::random_cluster_id(),
             nodes: plan.spec.nodes().into_iter().map(|id| LocalNode::of(&plan.spec, id)).collect(),
             security: plan.security,
+            nodes_log_in: plan.security.sasl.is_some(),
             external: plan.external.clone(),
             is_temporary,
             folder: folder.canonicalize().map_err(files::at(folder))?,
@@ -174,6 +180,7 @@ impl LocalCluster {
         }
         cluster.assign_ports(plan.ports, plan.has_proxy)?;
         cluster.check_ports()?;
+        cluster.make_files_private()?;
         // An existing one is the user's.
         let ignore_file = cluster.folder.join(files::GITIGNORE);
         if !ignore_file.exists() {
@@ -186,7 +193,7 @@ impl LocalCluster {
             None => crate::create_object_store(&cluster.folder.join(crate::object_store::DIRECTORY))?,
         };
         for node in &cluster.nodes {
-            files::hide_from_git(&cluster.node_folder(node.id))?;
+            cluster.create_node_folder(node.id)?;
             let defaults = cluster.security().node_properties().into_iter().chain(object_store.clone());
             cluster.write_properties(node, defaults.chain(plan.spec.properties_of(node.id)))?;
             if let Some(kafka) = &cluster.kafka {
@@ -320,11 +327,17 @@ impl LocalCluster {
                 self.node_folder(id).display()
             )));
         }
-        self.write_properties(&node, self.read_properties(1)?)?;
-        files::hide_from_git(&self.node_folder(id))?;
+        let properties = self.read_properties(1)?;
+        self.create_node_folder(id)?;
+        self.write_properties(&node, properties)?;
         self.nodes.insert(id as usize - 1, node.clone());
         self.save()?;
         Ok(node)
+    }
+
+    fn create_node_folder(&self, id: i32) -> Result<(), SupervisorError> {
+        files::create_private_directory(&self.node_folder(id))?;
+        files::hide_from_git(&self.node_folder(id))
     }
 
     fn save(&self) -> Result<(), SupervisorError> {
@@ -376,7 +389,7 @@ impl LocalCluster {
         self.nodes.iter().any(|node| node.behind > 0)
     }
 
-    /// Returns the URL of the control API, or `None` if no supervisor is running.
+    /// Returns the URL of the control API, or `None` if no supervisor is running. With SASL, it has a password.
     pub fn control_address(&self) -> Option<String> {
         Some(detached::running_supervisor(&self.folder)?.address)
     }
@@ -481,13 +494,10 @@ impl LocalCluster {
     /// Returns the controller that a majority of the voters names as active, itself included. An isolated one may
     /// still name itself, and the others may still name a dead one. Takes at most a second.
     pub async fn active_controller(&self) -> Option<i32> {
-        let ask = |node: &LocalNode| {
-            let node = node.clone();
-            async move { (node.id, node.known_controller().await) }
-        };
+        let ask = |id: i32| async move { (id, self.controller_known_to(id).await) };
         let mut answers = FuturesUnordered::new();
         for node in self.controllers() {
-            answers.push(ask(node));
+            answers.push(ask(node.id));
         }
         let majority = answers.len() / 2 + 1;
         let mut votes = SortedMap::<i32, Vec<i32>>::new();
@@ -501,15 +511,15 @@ impl LocalCluster {
         }
         None
     }
-}
 
-impl LocalNode {
-    /// Asks this controller, not through the proxy, which controller is active. Returns `None` if it does not know, or
+    /// Asks a controller, not through the proxy, which controller is active. Returns `None` if it does not know, or
     /// does not respond within a second.
-    pub async fn known_controller(&self) -> Option<i32> {
+    pub(crate) async fn controller_known_to(&self, id: i32) -> Option<i32> {
+        let node = self.node(id).ok()?;
+        let options = self.controller_options().ok()?;
         let asking = async {
-            let address = format!("127.0.0.1:{}", self.controller_port + self.behind);
-            let connection = Connection::connect(&address, plaintext_options()).await.ok()?;
+            let address = format!("127.0.0.1:{}", node.controller_port + node.behind);
+            let connection = Connection::connect(&address, options).await.ok()?;
             let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLER_ENDPOINTS);
             Some(connection.call(&request).await.ok()?.controller_id.0).filter(|id| *id >= 0)
         };

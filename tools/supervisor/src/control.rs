@@ -1,6 +1,7 @@
 //! The control API: HTTP and JSON on the loopback interface, as `openapi.yaml` describes it.
 //!
-//! It refuses every request that another site has made a browser send.
+//! It refuses every request that another site has made a browser send. If the cluster requires a login, so does the
+//! API: its URL has a password for basic authentication, as that of the schema registry has.
 
 mod client;
 mod extraction;
@@ -57,7 +58,7 @@ fn routes() -> [(&'static str, MethodRouter<Arc<Supervisor>>); 15] {
     ]
 }
 
-pub(crate) fn router(supervisor: Arc<Supervisor>) -> Router {
+pub(crate) fn router(supervisor: Arc<Supervisor>, password: Option<String>) -> Router {
     let unknown = |status| {
         move |method: Method, uri: Uri| async move {
             failure(status, json!({"error": format!("there is no {method} {}: see /v1/openapi.yaml", uri.path())}))
@@ -67,8 +68,24 @@ pub(crate) fn router(supervisor: Arc<Supervisor>) -> Router {
     router
         .fallback(unknown(StatusCode::NOT_FOUND))
         .method_not_allowed_fallback(unknown(StatusCode::METHOD_NOT_ALLOWED))
+        .layer(middleware::from_fn_with_state(password, require_password))
         .layer(middleware::from_fn(refuse_foreign))
         .with_state(supervisor)
+}
+
+/// Returns the URL of the control API as it can be shown.
+pub fn without_password(url: &str) -> String {
+    url.rsplit_once('@').map_or_else(|| url.to_owned(), |(_, address)| format!("http://{address}"))
+}
+
+async fn require_password(State(password): State<Option<String>>, request: Request, next: Next) -> Response {
+    if password.is_none_or(|password| registry::is_authorized(request.headers(), &password)) {
+        return next.run(request).await;
+    }
+    let error = "this cluster has SASL, so its control API needs a password: use the whole URL in GREGOR_HTTP, or in \
+                 the field http of `gregor cluster start -o json`";
+    let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"gregor\"")];
+    (challenge, failure(StatusCode::UNAUTHORIZED, json!({"error": error}))).into_response()
 }
 
 async fn refuse_foreign(request: Request, next: Next) -> Response {

@@ -1,8 +1,9 @@
 //! `--tls` and `--sasl` of the development server, of a local cluster and of `gregor test`: a certificate authority,
 //! users with random passwords, and the configuration of nodes and clients, all in one private directory.
 //!
-//! The controller listener stays PLAINTEXT on the loopback interface, where every node is `User:ANONYMOUS`. So this
-//! setup is for development: it does not protect a cluster from the other users of its host.
+//! With SASL, every listener requires a login. That of the controllers uses PLAIN whatever the clients use, because SCRAM
+//! users exist only once the quorum works. It has no TLS: it is on the loopback interface, where a proxy may have to
+//! read who is talking.
 
 use crate::{SupervisorError, files};
 use administration::shell::quote;
@@ -35,6 +36,8 @@ const CA_FILE: &str = "ca.pem";
 const KEY_STORE_FILE: &str = "server.pem";
 const SERVER_JAAS_FILE: &str = "server.jaas";
 const CLIENT_FILE: &str = "client.properties";
+/// The properties with which [`ADMIN`] reaches a controller directly.
+const CONTROLLER_FILE: &str = "controller.properties";
 const LIBRDKAFKA_FILE: &str = "librdkafka.conf";
 
 /// The environment variable that replaces `--command-config`.
@@ -95,6 +98,11 @@ impl SecurityFlags {
         }
     }
 
+    /// Returns the flags of the controller listener.
+    pub fn of_controllers(self) -> Self {
+        Self { tls: false, sasl: self.sasl.map(|_| Mechanism::Plain) }
+    }
+
     /// Returns a suffix for a directory's name, such as `-tls-scram`; empty without flags.
     pub fn suffix(self) -> String {
         let sasl = self.sasl.map(|mechanism| format!("-{mechanism:?}").to_lowercase());
@@ -148,6 +156,7 @@ impl LocalSecurity {
         let mut clients = vec![(ADMIN, CLIENT_FILE.to_owned())];
         if let Some(mechanism) = self.flags.sasl {
             self.write_users(mechanism)?;
+            self.write(CONTROLLER_FILE, &properties::format(&self.of_controllers().client_properties(ADMIN)?))?;
             librdkafka.extend([
                 pair("sasl.mechanism", mechanism.name()),
                 pair("sasl.username", ADMIN),
@@ -173,11 +182,15 @@ impl LocalSecurity {
             if !self.folder.join(password_file(user)).is_file() {
                 self.write(&password_file(user), &scram::random_text())?;
             }
-            if mechanism == Mechanism::Plain {
-                users += &format!("\n    user_{user}=\"{}\"", self.password(user)?);
-            }
+            users += &format!("\n    user_{user}=\"{}\"", self.password(user)?);
         }
-        self.write(SERVER_JAAS_FILE, &format!("KafkaServer {{\n  {}{users};\n}};\n", self.login(mechanism, NODE)?))
+
+        let mut sections = String::new();
+        for (name, mechanism) in [("KafkaServer", mechanism), ("controller.KafkaServer", Mechanism::Plain)] {
+            let users = if mechanism == Mechanism::Plain { users.as_str() } else { "" };
+            sections += &format!("{name} {{\n  {}{users};\n}};\n", self.login(mechanism, NODE)?);
+        }
+        self.write(SERVER_JAAS_FILE, &sections)
     }
 
     /// Returns the TLS, SASL and authorization properties of a node. None of them is a secret.
@@ -190,10 +203,22 @@ impl LocalSecurity {
                 pair("sasl.mechanism.inter.broker.protocol", mechanism.name()),
                 pair(JAAS_FILE, self.path(SERVER_JAAS_FILE)),
                 pair("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-                pair("super.users", format!("User:{ADMIN};User:{NODE};User:ANONYMOUS")),
+                pair("super.users", format!("User:{ADMIN};User:{NODE}")),
             ]);
+            properties.extend(Self::controller_properties());
         }
         properties
+    }
+
+    /// Returns those of [`Self::node_properties`] that set up the login at the controllers.
+    pub(crate) fn controller_properties() -> [(String, String); 2] {
+        ["listener.name.controller.sasl.enabled.mechanisms", "sasl.mechanism.controller.protocol"]
+            .map(|key| pair(key, Mechanism::Plain.name()))
+    }
+
+    /// Returns the same users, as the controller listener knows them.
+    pub(crate) fn of_controllers(&self) -> Self {
+        Self { flags: self.flags.of_controllers(), ..self.clone() }
     }
 
     /// Returns the users for [`node::Node::format`], which are none unless the mechanism is SCRAM.

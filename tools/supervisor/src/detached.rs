@@ -32,7 +32,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The contents of [`ADDRESS_FILE`].
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SupervisorAddress {
-    /// The URL of the control API.
+    /// The URL of the control API. With SASL, it has a password.
     pub(crate) address: String,
     /// Only of a detached supervisor. The others belong to a test.
     pid: Option<u32>,
@@ -49,7 +49,9 @@ pub(crate) struct SupervisorLock(File, PathBuf);
 
 impl SupervisorLock {
     pub(crate) async fn acquire(folder: &Path) -> Result<Self, SupervisorError> {
-        let file = files::append(&folder.join(ADDRESS_FILE))?;
+        let path = folder.join(ADDRESS_FILE);
+        let file = files::append(&path)?;
+        files::make_private(&path)?;
         // A reader holds the lock for a moment.
         let try_lock = || async { Ok(file.try_lock().map_err(|_| "the cluster has another supervisor".to_owned())) };
         wait_until(Duration::from_secs(1), try_lock).await?;

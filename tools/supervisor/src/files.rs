@@ -2,11 +2,15 @@
 
 use crate::SupervisorError;
 use std::{
-    fs::{self, File},
+    fs::{self, File, Permissions},
     io::{self, Read, Seek, SeekFrom, Write},
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::Path,
 };
+use tempfile::TempDir;
 
+/// The bits of a mode that admit users other than the owner.
+const OTHER_USERS: u32 = 0o077;
 pub(crate) const GITIGNORE: &str = ".gitignore";
 
 /// Returns a function that adds the path to an error.
@@ -34,9 +38,36 @@ pub fn hide_from_git(folder: &Path) -> Result<(), SupervisorError> {
     if path.exists() { Ok(()) } else { write(&path, "*\n") }
 }
 
-/// Opens a file for appending, and creates it if needed.
+/// Closes an existing file or directory to all users but its owner.
+pub(crate) fn make_private(path: &Path) -> Result<(), SupervisorError> {
+    let mode = path.metadata().map_err(at(path))?.permissions().mode();
+    match fs::set_permissions(path, Permissions::from_mode(mode & !OTHER_USERS)) {
+        // Another user has shared it on purpose, or its file system has no modes.
+        Err(error) if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported) => Ok(()),
+        outcome => outcome.map_err(at(path)),
+    }
+}
+
+/// Makes sure that a directory for gregor's data exists, that only its owner can enter it, and that it survives a crash.
+///
+/// # Errors
+/// The directory cannot be created.
+pub fn create_private_directory(path: &Path) -> Result<(), SupervisorError> {
+    runtime::disk::Disk::real(path).map_err(at(path))?;
+    make_private(path)
+}
+
+/// Creates a temporary directory in `parent` that no other user has ever been able to enter.
+///
+/// # Errors
+/// The directory cannot be created.
+pub fn private_temporary_directory(prefix: &str, parent: &Path) -> io::Result<TempDir> {
+    tempfile::Builder::new().prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)
+}
+
+/// Opens a file for appending, and creates it if needed, for its owner alone.
 pub(crate) fn append(path: &Path) -> Result<File, SupervisorError> {
-    File::options().read(true).append(true).create(true).open(path).map_err(at(path))
+    File::options().read(true).append(true).create(true).mode(0o600).open(path).map_err(at(path))
 }
 
 /// Returns the last line of a log that is not empty, for an error message.

@@ -35,11 +35,11 @@ pub use cluster::{
     CLIENT_ID, ClusterDirectory, ClusterPlan, DATA_DIRECTORY, DEFAULT_DIRECTORY, DIRECTORY_VARIABLE, DirectoryLock,
     DirectoryOrigin, LocalCluster, LocalNode, NodeState, ProcessRoles, check_property, is_managed_key,
 };
-pub use control::ControlClient;
+pub use control::{ControlClient, without_password};
 pub use credentials::{FILE_VARIABLE, LocalSecurity, Mechanism, SecurityFlags};
 pub use error::{FailureKind, SupervisorError};
 pub use external::{ExternalListener, LISTEN_VARIABLE};
-pub use files::hide_from_git;
+pub use files::{create_private_directory, hide_from_git, private_temporary_directory};
 pub use identity::shares_pid_namespace;
 pub use kafka::KafkaInstallation;
 pub use monitor::{ClusterMonitor, ObservedCluster};

@@ -12,7 +12,7 @@ pub(crate) const DIRECTORY: &str = "objects";
 /// # Errors
 /// The directory cannot be created.
 pub fn create_object_store(path: &Path) -> Result<Vec<(String, String)>, SupervisorError> {
-    runtime::disk::Disk::real(path).map_err(files::at(path))?;
+    files::create_private_directory(path)?;
     files::hide_from_git(path)?;
     Ok(vec![
         (broker_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name().to_owned(), "true".to_owned()),

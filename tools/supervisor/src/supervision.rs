@@ -34,7 +34,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 pub struct Supervisor {
     cluster: Lock<Arc<LocalCluster>>,
     proxy: Option<Arc<Proxy>>,
-    /// The URL of the control API.
+    /// The URL of the control API. With SASL, it has a password.
     address: String,
     registry_urls: schema_registry::RegistryUrls,
     /// Held while nodes are started. The value says whether they may be.
@@ -69,17 +69,21 @@ impl Supervisor {
             Err(_) => Listener::bind("127.0.0.1:0").await?,
         };
         let registry_urls = schema_registry::serve(&cluster, stopping.clone()).await?;
+        let has_login = cluster.security().flags.sasl.is_some();
+        let password = registry::password_for(&cluster.client_options()?).filter(|_| has_login);
+        let address = registry::url_of(&format!("localhost:{}", listener.local_address().port()), password.as_deref());
         let supervisor = Arc::new(Self {
             cluster: Lock::new(LockRank::Supervisor, Arc::new(cluster)),
             proxy,
-            address: format!("http://localhost:{}", listener.local_address().port()),
+            address,
             registry_urls,
             starting: AsyncMutex::new(true),
             connections: Lock::new(LockRank::Supervisor, SortedMap::new()),
             stop,
             lock,
         });
-        task::spawn("control-api", runtime::http::serve(listener, control::router(supervisor.clone()), stopping));
+        let router = control::router(supervisor.clone(), password);
+        task::spawn("control-api", runtime::http::serve(listener, router, stopping));
         supervisor.lock.announce(&supervisor.address, detached)?;
         Ok(supervisor)
     }
@@ -162,7 +166,8 @@ impl Supervisor {
             json!({"id": id, "roles": node.roles, "rack": node.rack, "address": node.address(), "pid": pid, "state": state})
         });
         let environment = self.environment().into_iter().filter_map(|(name, value)| Some((name, value?)));
-        // Every user of the host can call the control API, and a registry's password stands for the credentials.
+        // With TLS alone, every user of the host can call the control API, and a registry's password stands for the
+        // credentials.
         let has_password = cluster.security().flags.is_enabled();
         let environment = environment.filter(|(name, _)| !(has_password && name.ends_with(registry::URL_VARIABLE)));
         let text = |path: PathBuf| path.display().to_string();
@@ -288,7 +293,7 @@ impl Supervisor {
     /// A file cannot be written.
     pub fn save_logs(&self) -> Result<PathBuf, SupervisorError> {
         let cluster = self.cluster();
-        let folder = tempfile::TempDir::with_prefix("gregor-logs-")?;
+        let folder = files::private_temporary_directory("gregor-logs-", &std::env::temp_dir())?;
         for id in cluster.ids().into_iter().filter(|id| cluster.log_file(*id).exists()) {
             let copy = folder.path().join(format!("node-{id}.log"));
             fs::copy(cluster.log_file(id), &copy).map_err(files::at(&copy))?;

@@ -8,7 +8,7 @@
 //! A process that gets SIGKILL cannot clean up, but the kernel closes its pipes. A second process, the watchdog, learns
 //! the groups from such a pipe, and cleans up when it closes.
 
-use crate::cluster::kill_all_in;
+use crate::{cluster::kill_all_in, private_temporary_directory};
 use collections::SortedSet;
 use runtime::task;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -22,7 +22,6 @@ use std::{
     time::Duration,
 };
 use sysinfo::{Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
-use tempfile::TempDir;
 
 /// The environment variable that marks a process with the directory of its run.
 pub const DIRECTORY_VARIABLE: &str = "GREGOR_RUN_DIR";
@@ -66,8 +65,8 @@ impl Watchdog {
     /// # Errors
     /// The directory cannot be created, or the program does not start.
     pub fn start(arguments: &[&str], preferred_parent: Option<&str>) -> io::Result<Self> {
-        let preferred = preferred_parent.and_then(|parent| TempDir::with_prefix_in(PREFIX, parent).ok());
-        let directory = preferred.map_or_else(|| TempDir::with_prefix(PREFIX), Ok)?;
+        let preferred = preferred_parent.and_then(|parent| private_temporary_directory(PREFIX, Path::new(parent)).ok());
+        let directory = preferred.map_or_else(|| private_temporary_directory(PREFIX, &std::env::temp_dir()), Ok)?;
         let path = directory.path().canonicalize()?;
         let mut command = Command::new(crate::program()?);
         command.process_group(0).args(arguments).arg(&path).env_remove(DIRECTORY_VARIABLE);

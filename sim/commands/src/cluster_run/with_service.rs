@@ -3,7 +3,7 @@
 
 use super::{event_printer, local_clients::LocalClients, phases};
 use cli::output::{CliError, OutputFormat};
-use service_testing::{Harness, Host};
+use service_testing::{Harness, Host, jobs, without_secrets};
 use sim::{
     external::ServiceProgress,
     run::{RunOutcome, ServiceHarness},
@@ -22,7 +22,7 @@ const REACTION_TICKS: u32 = 3;
 pub async fn play(scenario: &Scenario, nodes: &PlayerSetup, format: OutputFormat) -> Result<RunOutcome, CliError> {
     let (host, link) = Host::open(scenario).await?;
     let service: Arc<dyn ServiceHarness> =
-        Arc::new(Harness::on_real_nodes(scenario, link, PLAYER_TICK * REACTION_TICKS));
+        Arc::new(Harness::on_real_nodes(&without_secrets(scenario), link, PLAYER_TICK * REACTION_TICKS));
     let mut clients = LocalClients::new(nodes);
     service.start(&mut clients);
     await_progress(&*service, |progress| progress != ServiceProgress::Starting).await;
@@ -50,6 +50,7 @@ pub async fn play(scenario: &Scenario, nodes: &PlayerSetup, format: OutputFormat
     let omitted_steps = evidence.optional_steps();
     let mut outcome = RunOutcome { failure, faults: played.faults, omitted_steps, ..RunOutcome::default() };
     result.complete(scenario, &mut outcome);
+    jobs::blame_dropped_inputs(scenario, &mut outcome);
     service_testing::attach_output(&mut outcome, &output);
     service_testing::keep_output(scenario, &mut outcome, &output, None).await;
     Ok(outcome)

@@ -16,7 +16,7 @@ impl Evidence<'_> {
         let Submission { process, ended_at, is_acknowledged, response } = submission;
         if !self.journal.has_had_fault() {
             return uncured(format!(
-                "{id} got {response}, and has no output. If the service filters it on purpose, leave it out of the input."
+                "{id} got {response}, and has no output. If the service filters it on purpose, write --filters."
             ));
         }
         if !is_acknowledged {

@@ -6,7 +6,7 @@ use crate::{
     database::Conversation,
     gateway::{DatabaseMessage, HostEvent, TOOLS},
     made_ids::MadeIds,
-    password::{self, Password},
+    secrets::database_variable,
 };
 use bytes::BytesMut;
 use runtime::{
@@ -58,13 +58,8 @@ pub async fn listen(scenario: &Scenario) -> Result<Vec<DatabasePort>, String> {
     Ok(ports)
 }
 
-/// Gives each instance the addresses of its proxies, and the tools those of the servers themselves. The error says what
-/// to do instead.
-pub fn define_addresses(
-    service: &ServiceWorkload,
-    ports: &[DatabasePort],
-    processes: &mut Processes,
-) -> Result<(), String> {
+/// Gives each instance the addresses of its proxies, and the tools those of the servers themselves.
+pub fn define_addresses(service: &ServiceWorkload, ports: &[DatabasePort], processes: &mut Processes) {
     for (database, written) in service.database_addresses().iter().enumerate() {
         let server = match service.template_of(written) {
             Some(template) => written.with_name(&database_copy::name_of_copy(template, processes.run.number)),
@@ -76,20 +71,14 @@ pub fn define_addresses(
             let is_own =
                 |port: &&DatabasePort| port.database == database && port.instance.is_none_or(|own| own == instance);
             // The run has already failed if a port could not be opened.
-            let Some(port) = ports.iter().find(is_own) else { return Ok(()) };
+            let Some(port) = ports.iter().find(is_own) else { return };
             let number = port.listener.local_address().port();
             addresses.push(server.at(LOOPBACK, number));
             numbers.push(number.to_string());
         }
 
         let name = Peer::Database(database).to_string().to_lowercase();
-        let variable = variable_of(database);
-        for address in &mut addresses {
-            *address = with_password(address, database)?;
-        }
-        if let Some(password) = Password::in_address(&addresses[TOOLS]) {
-            processes.passwords.push(password);
-        }
+        let variable = database_variable(database);
         processes.define_with_tools(&variable, &format!("{{{name}}}"), &addresses);
         processes.define_with_tools(&format!("{variable}_PORT"), &format!("{{{name}_port}}"), &numbers);
         if let Some(own) = server.name() {
@@ -97,34 +86,15 @@ pub fn define_addresses(
             processes.define_with_tools(&format!("{variable}_NAME"), &format!("{{{name}_name}}"), &names);
         }
     }
-    Ok(())
 }
 
 /// Copies each database that is a template, for the run with this number. The error says what to do instead.
 pub async fn copy_templates(service: &ServiceWorkload, run: u32) -> Result<(), String> {
-    for (database, address) in service.database_addresses().iter().enumerate() {
+    for address in &service.database_addresses() {
         let Some(template) = service.template_of(address) else { continue };
-        let password = address.password().map(|written| with_password(written, database)).transpose()?;
-        database_copy::create(address, password, template, run).await?;
+        database_copy::create(address, address.password().map(str::to_owned), template, run).await?;
     }
     Ok(())
-}
-
-/// Returns the environment variable with the address of a database. The names of its other variables start with that.
-fn variable_of(database: usize) -> String {
-    format!("GREGOR_{}", Peer::Database(database).to_string().to_uppercase())
-}
-
-/// Puts the password of a database, from the environment, in place of its placeholder, if the text has one.
-fn with_password(text: &str, database: usize) -> Result<String, String> {
-    if !text.contains(password::PLACEHOLDER) {
-        return Ok(text.to_owned());
-    }
-    let variable = format!("{}_PASSWORD", variable_of(database));
-    match std::env::var(&variable) {
-        Ok(value) => Ok(text.replace(password::PLACEHOLDER, &value)),
-        Err(_) => Err(format!("the address of its database lacks the password: set {variable}")),
-    }
 }
 
 impl DatabasePort {

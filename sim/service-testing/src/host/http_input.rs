@@ -106,10 +106,10 @@ fn is_listening(address: &str) -> bool {
 /// Sends a request on a connection of its own, and waits for as long as that stays open. Reports the ids in a successful
 /// response. The error says that the user's options give no valid request.
 fn send(sockets: &Sockets, address: &str, request: &HttpRequest) -> Result<HttpOutcome, String> {
-    let mut builder =
-        Request::builder().method(request.method.as_str()).uri(format!("http://{address}{}", request.path));
+    let path = sockets.secrets.reveal(&request.path);
+    let mut builder = Request::builder().method(request.method.as_str()).uri(format!("http://{address}{path}"));
     for (name, value) in &request.headers {
-        builder = builder.header(name, value);
+        builder = builder.header(name, sockets.secrets.reveal(value));
     }
     let invalid = |error| format!("its input is no valid request ({error}): check --input-url and --input-header");
     let agent = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false).build().new_agent();
@@ -137,6 +137,6 @@ fn send(sockets: &Sockets, address: &str, request: &HttpRequest) -> Result<HttpO
     let detail = String::from_utf8_lossy(location.map_or(&body, |location| location.as_bytes()));
     Ok(HttpOutcome::Response {
         status: response.status().as_u16(),
-        detail: detail.chars().take(DETAIL_CHARS_MAX).collect(),
+        detail: sockets.masks.hide_in_log(&detail).chars().take(DETAIL_CHARS_MAX).collect(),
     })
 }

@@ -5,7 +5,7 @@
 use super::{CUT, LOOPBACK, START_MARK, output::OutputTail, run_number::RunNumber, tls};
 use crate::{
     gateway::{Exit, HostEvent, ProcessSignal, TOOLS, ToolResult},
-    password::Password,
+    secrets::Masks,
 };
 use collections::SortedMap;
 use runtime::{
@@ -43,8 +43,8 @@ pub struct Processes {
     pub run: RunNumber,
     has_tls: bool,
     settings: Vec<InstanceSetting>,
-    /// They are hidden in all output, because a process may print the URL of its database.
-    pub passwords: Vec<Password>,
+    /// They apply to all output, because a process may print its configuration.
+    pub masks: Arc<Masks>,
     /// The input of a service that reads no topic.
     input: Option<PathBuf>,
     /// What the tools and each instance have printed.
@@ -73,6 +73,7 @@ impl Processes {
         service: &ServiceWorkload,
         (ports, registry_url): (&[Vec<u16>], String),
         (input, authority): (Option<String>, Option<&str>),
+        masks: Arc<Masks>,
         events: mpsc::UnboundedSender<HostEvent>,
     ) -> io::Result<Self> {
         let watchdog = Watchdog::start(&["sim", "watchdog"], None)?;
@@ -91,7 +92,7 @@ impl Processes {
             run: RunNumber::take()?,
             has_tls: authority.is_some(),
             settings: Vec::new(),
-            passwords: Vec::new(),
+            masks,
             input: input.map(|lines| fs::write(&path, lines).map(|()| path)).transpose()?,
             output: ports.iter().map(|_| OutputTail::new(OUTPUT_BYTES_MAX)).collect(),
             events,
@@ -136,7 +137,8 @@ impl Processes {
             }
             _ => "check the file, or put its interpreter first",
         };
-        self.report(HostEvent::Failed(format!("cannot run '{}': {error}; {advice}", words[0])));
+        let program = self.masks.hide_in_log(&words[0]);
+        self.report(HostEvent::Failed(format!("cannot run '{program}': {error}; {advice}")));
     }
 
     /// Returns a command with the environment of an instance, or of the tools.
@@ -260,7 +262,7 @@ impl Processes {
             self.command(words, TOOLS)?.stdin(input.reopen()?).stdout(stdout.pipe()?).stderr(stderr.pipe()?).spawn()?;
         self.state.lock().watchdog.toggle(Pid::from_child(&child));
         let this = self.clone();
-        let name = words.join(" ");
+        let name = self.masks.hide_in_log(&words.join(" "));
         task::spawn_detached_thread("tool-exit", move || {
             let exit = await_exit(&child);
             for tail in [&stdout, &stderr] {
@@ -272,20 +274,16 @@ impl Processes {
                 }
                 false => HostEvent::Ran(ToolResult {
                     exit,
-                    stdout: this.hide_passwords(stdout.text()),
-                    stderr: this.hide_passwords(stderr.text()),
+                    stdout: this.masks.hide_in_output(&stdout.text()),
+                    stderr: this.masks.hide_in_log(&stderr.text()),
                 }),
             });
         })
     }
 
-    fn hide_passwords(&self, output: String) -> String {
-        self.passwords.iter().fold(output, |text, password| password.hide_in(&text))
-    }
-
-    /// Returns the last lines that each instance has printed so far.
+    /// Returns the last lines that each instance has printed so far, with any passwords.
     pub fn latest_output(&self) -> impl Iterator<Item = String> {
-        self.output[TOOLS + 1..].iter().map(|tail| self.hide_passwords(tail.latest()))
+        self.output[TOOLS + 1..].iter().map(|tail| tail.latest())
     }
 
     /// Kills all processes, and returns what each instance has printed.
@@ -299,7 +297,7 @@ impl Processes {
         self.output[TOOLS + 1..]
             .iter()
             .inspect(|tail| tail.await_end())
-            .map(|tail| self.hide_passwords(text(tail)))
+            .map(|tail| self.masks.hide_in_log(&text(tail)))
             .collect()
     }
 }

@@ -107,6 +107,9 @@ async fn serve_calls(
                     return None;
                 }
                 request.remove_private_headers();
+                for text in request.headers.iter_mut().map(|(_, value)| value).chain([&mut request.path]) {
+                    *text = sockets.masks.hide_in_output(text);
+                }
                 sockets.report(HostEvent::WebhookCall { connection, instance, request });
                 stream.send(&responses.recv().await?, &[]).await.ok()?;
                 if is_last {

@@ -1,5 +1,6 @@
 """The control API as typed functions."""
 
+import base64
 import contextlib
 import dataclasses
 import errno
@@ -395,15 +396,19 @@ class Cluster:
         parameters = urlencode(texts, quote_via=quote)
         content = body and json.dumps({key: value for key, value in body.items() if value is not None}).encode()
         headers = {"Content-Type": "application/json"} if content else {}
+        login, _, address = urlsplit(self.url).netloc.rpartition("@")
+        if login:
+            headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
         # Unlike urllib, http.client ignores the proxy variables. The API has timeouts of its own, which are shorter.
         timeout = query.get("timeout_ms", 0) / 1000 + 300
-        with contextlib.closing(http.client.HTTPConnection(urlsplit(self.url).netloc, timeout=timeout)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(address, timeout=timeout)) as connection:
             try:
                 connection.request(method, f"{path}?{parameters}" if parameters else path, content or None, headers)
                 response = connection.getresponse()
                 result = json.load(response)
             except (OSError, ValueError, http.client.HTTPException) as error:
-                raise GregorError(f"{method} {path}: the control API at {self.url} did not respond: {error}") from None
+                message = f"{method} {path}: the control API at http://{address} did not respond: {error}"
+                raise GregorError(message) from None
         if response.status != 200:
             raise GregorError(f"{method} {path}: {result.get('error')}", response.status)
         return result

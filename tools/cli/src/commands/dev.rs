@@ -23,6 +23,7 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
     let mut properties = Properties::new();
     supervisor::hide_from_git(Path::new(DATA_DIRECTORY))?;
     let folder = format!("{DATA_DIRECTORY}/dev{}", flags.suffix());
+    supervisor::create_private_directory(Path::new(&folder))?;
     let data = if flags.is_enabled() { format!("{folder}/data") } else { folder.clone() };
     let security = LocalSecurity::new(flags, &std::path::absolute(&folder)?);
     security.prepare("localhost:9092")?;
@@ -95,7 +96,8 @@ fn set_defaults(
         properties.set(key, value, PropertyOrigin::DevelopmentMode)?;
     }
     if security.flags.is_enabled() {
-        let map = format!("{protocol}:{protocol},CONTROLLER:PLAINTEXT");
+        let to_controller = security.flags.of_controllers().protocol().name();
+        let map = format!("{protocol}:{protocol},CONTROLLER:{to_controller}");
         properties.set("listener.security.protocol.map", &map, PropertyOrigin::DevelopmentMode)?;
         properties.set("inter.broker.listener.name", protocol, PropertyOrigin::DevelopmentMode)?;
     }

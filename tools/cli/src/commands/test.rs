@@ -40,7 +40,7 @@ const SIGNAL_GRACE: Duration = Duration::from_secs(10);
 ///
 /// With --tls or --sasl, the command also gets the paths of a client.properties in GREGOR_COMMAND_CONFIG, of a
 /// librdkafka configuration in KCAT_CONFIG, of the CA certificate in GREGOR_CA_FILE, and of the password of the user
-/// admin in GREGOR_PASSWORD_FILE.
+/// admin in GREGOR_PASSWORD_FILE. With --sasl, the URL in GREGOR_HTTP has a password.
 ///
 /// With --advertised-host or --advertised-port, the brokers and the schema registry get a second address, for a service
 /// in a container. The command gets it in ADVERTISED_BOOTSTRAP_SERVERS and ADVERTISED_SCHEMA_REGISTRY_URL.

@@ -122,15 +122,21 @@ fn two_registries_agree_despite_races_and_unknown_outcomes() {
 }
 
 #[test]
-fn registry_of_secure_cluster_needs_password_that_only_owner_can_read() {
+fn registry_and_control_api_of_secure_cluster_need_passwords_that_only_owner_can_read() {
     let nodes = TestCluster::start_with("schemas-secure", 1, &["--sasl", "plain"]);
     let [url, control] = start(&nodes);
     assert_eq!(call(&url, "GET /subjects")["error_code"], 401);
-    let described = call(&control, "GET /v1/cluster");
-    assert!(!described.to_string().contains(url.split_once('@').unwrap().0), "{described}");
+    let refusal = call(&control, "POST /v1/reset");
+    assert!(refusal["error"].as_str().is_some_and(|error| error.contains("needs a password")), "{refusal}");
+    let described: Value = serde_json::from_str(&ok(&nodes, "gregor test -n 1 --tls --serve </dev/null")).unwrap();
+    assert!(described["environment"].get("SCHEMA_REGISTRY_URL").is_none(), "{described}");
+    let described: Value = serde_json::from_slice(&nodes.cluster(&["start", "-o", "json"]).stdout).unwrap();
+    assert!(!described["environment"].to_string().contains(url.split_once('@').unwrap().0), "{described}");
     let file = described["schema_registry_url_file"].as_str().unwrap();
     assert_eq!(std::fs::read_to_string(file).unwrap(), url);
-    assert_eq!(std::fs::metadata(file).unwrap().permissions().mode() & 0o077, 0);
+    for file in [file.into(), nodes.folder.join("supervisor.json")] {
+        assert_eq!(std::fs::metadata(file).unwrap().permissions().mode() & 0o077, 0);
+    }
 }
 
 #[test]

@@ -272,6 +272,37 @@ fn kafka_tools_manage_acls_and_quotas_and_stop_at_wrong_password() {
 }
 
 #[test]
+fn listeners_of_nodes_require_login_and_faults_still_tell_nodes_apart() {
+    let nodes = TestCluster::start_with("closed", 3, &["--sasl", "scram", "--faults"]);
+    let gregor = |arguments: &str| ok(&nodes, &format!("GREGOR_CLUSTER_DIR=. gregor {arguments}"));
+    gregor("install-tools bin");
+    gregor("topic create orders -r 3");
+    let stored: serde_json::Value = serde_json::from_str(&ok(&nodes, "cat cluster.json")).unwrap();
+    let [controller, replication] = ["controller_port", "replication_port"].map(|port| &stored["nodes"][0][port]);
+    let add = "--add --allow-principal User:alice --operation All --topic orders";
+    let at_controller = format!("bin/kafka-acls.sh --bootstrap-controller 127.0.0.1:{controller} {add}");
+    assert_fails_with(&nodes, &at_controller, "SASL");
+    assert_fails_with(&nodes, &format!("gregor topic delete orders -b 127.0.0.1:{replication}"), "SASL");
+    assert!(!gregor("acl list").contains("alice"));
+    ok(&nodes, &format!("{at_controller} --command-config security/controller.properties"));
+    wait_for(&nodes, "GREGOR_CLUSTER_DIR=. gregor acl list", "alice");
+
+    gregor("cluster isolate 3");
+    wait_for(&nodes, "GREGOR_CLUSTER_DIR=. gregor topic list | tr -s ' '", "orders 1 3 1 0");
+    gregor("cluster heal");
+}
+
+#[test]
+fn test_command_keeps_its_directory_and_its_control_api_to_itself() {
+    let script = r#"ls -ld "$GREGOR_CLUSTER_DIR" && echo "$GREGOR_HTTP" && "$0" cluster restart 1"#;
+    let out = Command::new(PROGRAM).args(["test", "-n", "1", "--sasl", "plain", "sh", "-c", script, PROGRAM]).output();
+    let out = out.expect("the binary runs");
+    let printed = String::from_utf8_lossy(&out.stdout);
+    assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
+    assert!(printed.starts_with("drwx------") && printed.contains("\nhttp://gregor:"), "{printed}");
+}
+
+#[test]
 fn test_command_passes_client_files_to_its_child() {
     let script = r#"grep -qFf "$GREGOR_PASSWORD_FILE" "$KCAT_CONFIG" && test -s "$GREGOR_CA_FILE" &&
         "$0" acl explain admin alter cluster"#;

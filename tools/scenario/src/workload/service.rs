@@ -46,7 +46,7 @@ pub struct ServiceWorkload {
     /// The service's program and its arguments, run in the working directory. It gets `KAFKA_BOOTSTRAP_SERVERS`,
     /// `SCHEMA_REGISTRY_URL`, `GREGOR_INSTANCE`, `GREGOR_RUN_DIR` and a free `PORT`, and without a `topic` the file
     /// `GREGOR_INPUT` with one value in each line. `{bootstrap}`, `{broker}`, `{broker_port}`, `{registry}`,
-    /// `{instance}`, `{port}` and `{input}` expand in arguments.
+    /// `{instance}`, `{port}` and `{input}` expand in arguments, and `{env:NAME}` to that environment variable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
     /// For a service without a `topic`: the URL to which each input is sent, such as
@@ -76,6 +76,10 @@ pub struct ServiceWorkload {
     /// "declined"]]`. In `expected`, such a set has the name `"approved,declined"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub any_of: Vec<Vec<String>>,
+    /// Whether the service drops some inputs on purpose. Otherwise each input must have an output in a run without
+    /// faults, unless `expected` says that it has none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub filters: bool,
     /// Whether the service promises that the outputs of one key are in the order of its inputs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ordered: bool,

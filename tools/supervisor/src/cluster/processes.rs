@@ -1,7 +1,7 @@
 //! The processes of the nodes. Their state is in pid files and in the operating system, so the command line and the
 //! supervisor can both start and signal them.
 
-use super::{LocalCluster, plaintext_options};
+use super::LocalCluster;
 use crate::{
     ControlClient, NodeState, PortHolder, SupervisorError, daemon, files,
     identity::{self, ClusterProcess, ClusterRole},
@@ -188,7 +188,7 @@ impl LocalCluster {
         let log = self.log_file(id);
         let (port, options) = match node.is_broker() {
             true => (node.kafka_port, self.client_options()?.connection),
-            false => (node.controller_port + node.behind, plaintext_options()),
+            false => (node.controller_port + node.behind, self.controller_options()?),
         };
         let count_brokers = || async {
             let connection = Connection::connect(&format!("127.0.0.1:{port}"), options.clone()).await?;

@@ -164,14 +164,16 @@ impl LocalCluster {
         self.save_properties(node.id, managed.chain(others).collect())
     }
 
-    /// Behind the proxy, which ends the clients' TLS, the nodes talk in plaintext, so that it can read who is talking.
+    /// Behind the proxy, which ends the clients' TLS, the nodes talk without TLS, so that it can read who is talking.
     fn managed_properties(&self, node: &LocalNode) -> [(&'static str, String); 11] {
         let LocalNode { id, kafka_port, replication_port, controller_port, behind, .. } = node;
+        let between_nodes = self.login_between_nodes();
         let [protocol, between_brokers] = match behind {
             0 => [self.security; 2],
-            _ => [SecurityFlags { tls: false, ..self.security }, SecurityFlags::default()],
+            _ => [SecurityFlags { tls: false, ..self.security }, between_nodes],
         }
         .map(|flags| flags.protocol().name());
+        let to_controllers = between_nodes.of_controllers().protocol().name();
         let mut listeners = Vec::new();
         let mut advertised = Vec::new();
         if node.is_broker() {
@@ -194,7 +196,7 @@ impl LocalCluster {
             Some(count) => (1..=count).map(|number| directory(format!("data-{number}"))).collect(),
             None => vec![directory("data".into())],
         };
-        let protocols = format!("{protocol}:{protocol},REPLICATION:{between_brokers},CONTROLLER:PLAINTEXT");
+        let protocols = format!("{protocol}:{protocol},REPLICATION:{between_brokers},CONTROLLER:{to_controllers}");
         [
             ("process.roles", node.roles.name().into()),
             ("node.id", id.to_string()),

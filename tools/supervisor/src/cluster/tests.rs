@@ -4,6 +4,7 @@ use runtime::task::block_on_real;
 use std::{
     io::{Read, Write},
     net::TcpListener,
+    os::unix::fs::PermissionsExt,
     process::{Command, Stdio},
 };
 
@@ -229,4 +230,57 @@ fn property_is_rejected_when_it_is_managed_mistyped_or_invalid() {
     assert_eq!(error("log.dirs", "/a"), "a local cluster chooses log.dirs for each node: omit it");
     assert!(error("num.partition", "3").ends_with("did you mean 'num.partitions'?"));
     assert!(error("num.partitions", "many").contains("num.partitions"));
+}
+
+fn is_private(path: &Path) -> bool {
+    path.metadata().unwrap().permissions().mode() & 0o077 == 0
+}
+
+fn open_to_all(path: &Path) {
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+#[test]
+fn directory_is_closed_to_other_users_unless_it_has_files_of_the_user() {
+    let (folder, mut cluster) = create(&plan(ClusterSpec::default()));
+    let added = cluster.add_broker(None).unwrap().id;
+    let data = [cluster.node_folder(1), cluster.node_folder(added), folder.path().join("objects")];
+    assert!(is_private(folder.path()) && data.iter().all(|path| is_private(path)));
+
+    for has_other_file in [false, true] {
+        open_to_all(folder.path());
+        for path in &data {
+            open_to_all(path);
+        }
+        if has_other_file {
+            fs::write(folder.path().join("notes.txt"), "").unwrap();
+        }
+        assert_eq!(cluster.close_to_other_users(), Ok(true));
+        assert!(data.iter().all(|path| is_private(path)));
+        assert_eq!(is_private(folder.path()), !has_other_file);
+    }
+}
+
+#[test]
+fn nodes_of_stored_cluster_with_sasl_begin_to_log_in_like_those_of_new_one() {
+    let security = SecurityFlags { tls: false, sasl: Some(Mechanism::Scram) };
+    let (folder, mut cluster) = create(&ClusterPlan { security, has_proxy: true, ..plan(ClusterSpec::default()) });
+    let of_new = properties(&cluster, 1);
+    let protocols = "SASL_PLAINTEXT:SASL_PLAINTEXT,REPLICATION:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT";
+    assert_eq!(of_new["listener.security.protocol.map"], protocols);
+    assert_eq!(of_new["super.users"], "User:admin;User:node");
+
+    cluster.nodes_log_in = false;
+    for node in &cluster.nodes {
+        let mut stored = properties(&cluster, node.id);
+        stored.retain(|key, _| !key.contains("controller.sasl") && key != "sasl.mechanism.controller.protocol");
+        stored.insert("super.users".into(), "User:admin;User:node;User:ANONYMOUS".into());
+        cluster.write_properties(node, stored).unwrap();
+    }
+    cluster.save().unwrap();
+    assert!(properties(&cluster, 1)["listener.security.protocol.map"].ends_with(":PLAINTEXT,CONTROLLER:PLAINTEXT"));
+
+    assert_eq!(LocalCluster::open(folder.path()).unwrap().close_to_other_users(), Ok(true));
+    assert_eq!(properties(&cluster, 1), of_new);
+    assert!(LocalCluster::open(folder.path()).unwrap().nodes_log_in);
 }

@@ -93,7 +93,8 @@ impl ControlClient {
             let mut response = agent.run(request.body(body.map(|body| body.to_string()).unwrap_or_default())?)?;
             Ok((response.status().as_u16(), response.body_mut().read_to_string()?))
         };
-        let unusable = |error: String| SupervisorError::failed(format!("the supervisor at {}: {error}", self.address));
+        let shown = super::without_password(&self.address);
+        let unusable = |error: String| SupervisorError::failed(format!("the supervisor at {shown}: {error}"));
         let (status, text) = task::blocking(exchange).await?.map_err(|error| unusable(error.to_string()))?;
         if status == 200 {
             return serde_json::from_str(&text).map_err(|error| unusable(error.to_string()));

@@ -271,7 +271,7 @@ impl PlayerSetup {
     async fn has_rejoined(&self, id: i32, started_at: time::Instant) -> bool {
         let node = self.cluster.node(id).expect("the selector matched the node");
         if !node.is_broker() {
-            return node.known_controller().await.is_some();
+            return self.cluster.controller_known_to(id).await.is_some();
         }
         let observed = self.monitor.observed();
         let lags =

@@ -165,6 +165,9 @@ pub struct ServiceArgs {
     /// Body of the webhook's successful responses (default: {}). Implies --webhook
     #[arg(long, help_heading = OUTPUT, value_name = "BODY")]
     webhook_response: Option<String>,
+    /// The service drops some inputs on purpose. Those that have no output in a run without faults then need none
+    #[arg(long, help_heading = OUTPUT)]
+    filters: bool,
     /// The service promises that the outputs of one key are in the order of its inputs
     #[arg(long, help_heading = OUTPUT)]
     ordered: bool,
@@ -230,6 +233,14 @@ fn inlined(schema: Option<SchemaFile>) -> Result<Option<SchemaFile>, CliError> {
     schema.map(read).transpose().map_err(CliError::usage)
 }
 
+/// Returns the command and its promise. The title is in every log and report, so it has no passwords.
+fn title_of(scenario: &Scenario) -> String {
+    let hidden = service_testing::without_secrets(scenario);
+    let service = hidden.service().expect("the scenario has a service");
+    let command: Vec<String> = service.command.iter().map(|word| results::quoted(word)).collect();
+    format!("{} delivers {}", command.join(" "), service.delivers.name().replace('-', " "))
+}
+
 fn in_shell<S: Serializer>(command: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
     command.as_deref().map(|command| ["sh", "-c", command]).serialize(serializer)
 }
@@ -267,18 +278,16 @@ impl ServiceArgs {
             return Err(CliError::usage("the service needs a topic: write --input-topic or --output-topic"));
         }
 
-        let command: Vec<String> = self.command.iter().map(|word| results::quoted(word)).collect();
-        let title = format!("{} delivers {}", command.join(" "), service.delivers.name().replace('-', " "));
         let producer = Workload::Produce(producer);
         let producers = self.input_topic.iter().map(|topic| producer.on_topic(topic));
-        let scenario = Scenario {
-            title,
+        let mut scenario = Scenario {
             duration: TimeSpan::millis(DURATION_MS),
             topics,
             workloads: producers.chain([Workload::Service(service)]).collect(),
             expect: Expect { settles_within: self.settles_within, ..Expect::default() },
             ..Scenario::default()
         };
+        scenario.title = title_of(&scenario);
         Scenario::parse(&scenario.to_toml()).map_err(|invalid| CliError::usage(invalid.message))
     }
 
@@ -384,6 +393,14 @@ mod tests {
         assert_eq!(service.start_timeout, Some(TimeSpan::millis(120_000)));
         assert_eq!(service.group_properties["share.delivery.count.limit"], "3");
         assert_eq!(service.input, InputValues::default());
+    }
+
+    #[test]
+    fn title_has_references_in_place_of_passwords() {
+        let mut arguments = parse("--output-topic out");
+        arguments.command = ["env", "SHOP_PASSWORD=sesame", "billing"].map(String::from).into();
+        let title = arguments.scenario().map_err(|error| error.to_string()).unwrap().title;
+        assert_eq!(title, "env 'SHOP_PASSWORD={env:SHOP_PASSWORD}' billing delivers at least once");
     }
 
     #[test]

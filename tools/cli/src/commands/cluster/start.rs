@@ -269,13 +269,22 @@ impl StartArgs {
         if let Some(id) = cluster.ids().into_iter().find(|id| cluster.is_paused(*id)) {
             return Err(CliError::new(format!("node {id} is paused: resume it with `gregor cluster heal`")));
         }
-        Ok(cluster.security().prepare(&cluster.bootstrap().join(","))?)
+        cluster.security().prepare(&cluster.bootstrap().join(","))?;
+        if !cluster.close_to_other_users()? {
+            let stop = format!("gregor cluster stop{}", cluster.dir_option());
+            eprintln!("warning: the running controllers require no login: run `{stop}`, and start the cluster again");
+        }
+        Ok(())
     }
 
     async fn print_summary(&self, cluster: &LocalCluster) -> Result<(), CliError> {
         status::print_nodes(cluster, OutputFormat::Table).await?;
         println!("\nbootstrap servers  {}", cluster.bootstrap().join(","));
-        println!("control API        {}", cluster.control_address().unwrap_or_default());
+        let control = supervisor::without_password(&cluster.control_address().unwrap_or_default());
+        match cluster.security().flags.sasl {
+            Some(_) => println!("control API        {control} (-o json shows it with its password)"),
+            None => println!("control API        {control}"),
+        }
         if let Some(address) = cluster.console_address() {
             println!("console            {address}");
         }

@@ -8,11 +8,13 @@ import java.net.http.HttpRequest;
 import java.net.http.HttpRequest.BodyPublishers;
 import java.net.http.HttpResponse;
 import java.net.http.HttpResponse.BodyHandlers;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
+import java.util.Base64;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -412,13 +414,18 @@ public final class Gregor implements AutoCloseable {
 
     private Json call(String method, String path, Fields body, Duration timeout) {
         String content = body == null ? "" : Json.format(body.values());
-        HttpRequest request = HttpRequest.newBuilder(URI.create(url).resolve(path))
+        URI address = URI.create(url);
+        String origin = "http://" + address.getHost() + ":" + address.getPort();
+        HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(origin).resolve(path))
                 .header("Content-Type", "application/json")
                 .method(method, BodyPublishers.ofString(content))
-                .timeout(timeout)
-                .build();
+                .timeout(timeout);
+        if (address.getUserInfo() != null) {
+            byte[] login = address.getUserInfo().getBytes(StandardCharsets.UTF_8);
+            request.header("Authorization", "Basic " + Base64.getEncoder().encodeToString(login));
+        }
         try {
-            HttpResponse<String> response = http.send(request, BodyHandlers.ofString());
+            HttpResponse<String> response = http.send(request.build(), BodyHandlers.ofString());
             Json result = Json.parse(response.body());
             if (response.statusCode() != 200) {
                 String message = method + " " + path + ": " + result.get("error").text();
@@ -426,7 +433,8 @@ public final class Gregor implements AutoCloseable {
             }
             return result;
         } catch (IOException | InterruptedException error) {
-            throw new GregorException(method + " " + path + ": the control API at " + url + " did not respond", error);
+            String message = method + " " + path + ": the control API at " + origin + " did not respond";
+            throw new GregorException(message, error);
         }
     }
 }

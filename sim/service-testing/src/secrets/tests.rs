@@ -1,0 +1,90 @@
+use super::*;
+
+fn variables(pairs: &[(&str, &str)]) -> Variables {
+    pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+}
+
+fn scenario_with(keys: &str) -> Scenario {
+    let text = format!("title = 't'\nduration = '9s'\n[[workload]]\nkind = 'service'\nwebhook = true\n{keys}");
+    Scenario::parse(&text).unwrap()
+}
+
+/// Returns the stored form of a command, after a check that a rerun with the variables gets the original again.
+#[track_caller]
+fn stored(words: &[&str], environment: &[(&str, &str)]) -> String {
+    let written = scenario_with(&format!("command = {words:?}"));
+    let mut hidden = written.clone();
+    let secrets = Secrets::take_from(&mut hidden, &variables(environment));
+
+    let mut rerun = Scenario::parse(&hidden.to_toml()).unwrap();
+    let of_rerun = Secrets::take_from(&mut rerun, &secrets.values);
+    assert_eq!(rerun, hidden);
+    assert_eq!(of_rerun.check_complete(), Ok(()));
+    assert_eq!(&of_rerun.reveal_service(hidden.service().unwrap()), written.service().unwrap());
+    hidden.service().unwrap().command.join(" ")
+}
+
+#[test]
+fn values_behind_env_become_references_unless_they_have_placeholder() {
+    let command = ["env", "-u", "X", "A=b c", "EMPTY=", "B={bootstrap}", "U=pg://u:pw@h:{port}", "./shop", "mode=fast"];
+    let expected = "env -u X A={env:A} EMPTY= B={bootstrap} U=pg://u:{env:U_PASSWORD}@h:{port} ./shop mode=fast";
+    assert_eq!(stored(&command, &[]), expected);
+    assert_eq!(stored(&["nice", "/bin/env", "A={b}", "x"], &[]), "nice /bin/env A={env:A} x");
+    assert_eq!(stored(&["docker", "run", "-e", "A=b", "shop"], &[]), "docker run -e A={env:A} shop");
+}
+
+#[test]
+fn reference_avoids_variable_that_has_another_value() {
+    assert_eq!(stored(&["env", "URL=test", "x"], &[("URL", "production")]), "env URL={env:URL_2} x");
+    assert_eq!(stored(&["env", "URL=test", "x"], &[("URL", "test")]), "env URL={env:URL} x");
+    assert_eq!(stored(&["env", "A=1", "env", "A=2", "x"], &[]), "env A={env:A} env A={env:A_2} x");
+}
+
+#[test]
+fn passwords_in_arguments_and_scripts_become_references() {
+    for (words, expected) in [
+        (&["x", "redis://:p@s:s@db:1"][..], "x redis://:#@db:1"),
+        (&["x", "jdbc:mysql://db:1/a?password=b@c&user=d"], "x jdbc:mysql://db:1/a?password=#&user=d"),
+        (&["x", "jdbc:sqlserver://db:1;Password=b"], "x jdbc:sqlserver://db:1;Password=#"),
+        (&["x", "-Dsasl.password=a b;c", "--db-password", "a b;c"], "x -Dsasl.password=# --db-password #"),
+        (&["x", "jaas=M required password=\"a b\";"], "x jaas=M required password=\"#\";"),
+        (&["sh", "-c", "PGPASSWORD=sesame psql; mysql -p sesame"], "sh -c PGPASSWORD=# psql; mysql -p #"),
+        (&["sh", "-c", "x \"password=\\\"a\\\"\" 'pg://u:a@h'"], "sh -c x \"password=\\\"#\\\"\" 'pg://u:#@h'"),
+        (&["sh", "-c", "PGPASSWORD=$OTHER psql pg://u:${P}@h"], "sh -c PGPASSWORD=$OTHER psql pg://u:${P}@h"),
+        (&["x", "password=${env:OWN}", "--password-file", "f"], "x password=${env:OWN} --password-file f"),
+        (&["x", "mysql://root:@db", "pg://ann@db:5432"], "x mysql://root:@db pg://ann@db:5432"),
+    ] {
+        assert_eq!(stored(words, &[]), expected.replace('#', "{env:GREGOR_PASSWORD}"));
+    }
+}
+
+#[test]
+fn rerun_names_each_variable_that_it_lacks() {
+    let mut scenario = scenario_with(
+        "command = ['env', 'KEY=made-up-1', 'x', '-p', 'made-up-2']\nusers = ['ann:made-up-2']\n\
+         databases = ['postgres://u:made-up-3@db/shop', 'redis://:{password}@db']\n\
+         input_url = 'http://localhost:{port}/?token=made-up-4'\nheaders = ['Authorization: Bearer made-up-5']",
+    );
+    scenario.title = "x -p made-up-2".into();
+    Secrets::take_from(&mut scenario, &Variables::new());
+    let text = scenario.to_toml();
+    assert!(!text.contains("made-up"), "{text}");
+
+    let secrets = Secrets::take_from(&mut Scenario::parse(&text).unwrap(), &variables(&[("KEY", "")]));
+    let names = "GREGOR_DATABASE2_PASSWORD, GREGOR_DATABASE_PASSWORD, GREGOR_HEADER_AUTHORIZATION, GREGOR_PASSWORD, \
+                 GREGOR_SCRAM_ANN_PASSWORD";
+    assert_eq!(secrets.check_complete().unwrap_err().split_once(": set ").unwrap().1, names);
+}
+
+#[test]
+fn masks_hide_values_and_inherited_passwords_but_no_ids() {
+    let mut scenario =
+        scenario_with("command = ['env', 'URL=redis://app:p%40ss-word@db', 'N=1', 'P=ord-2027', 'F=10000001', 'x']");
+    let environment = variables(&[("PGPASSWORD", "own"), ("API_TOKEN", "t0ken"), ("HOME", "/home/ann")]);
+    let masks = Secrets::take_from(&mut scenario, &environment).masks(&environment);
+
+    let log = "1 redis://app:p%40ss-word@db, xp@ss-wordé pg://u:own@h own t0ken t0kens /home/ann";
+    let hidden = "1 {env:URL}, x{env:URL}é pg://u:{env:PGPASSWORD}@h own {env:API_TOKEN} t0kens /home/ann";
+    assert_eq!(masks.hide_in_log(log), hidden);
+    assert_eq!(masks.hide_in_output("ord-2027-1 10000001 p@ss-word"), "ord-2027-1 10000001 {env:URL}");
+}
