@@ -85,6 +85,7 @@ impl Operator {
 
         let options = MirrorOptions {
             groups: pattern(".+"),
+            moved_groups: pattern(".+"),
             prefix: MIRROR_PREFIX.to_owned(),
             replicas: spec.topic.replicas,
             configs,
@@ -167,6 +168,11 @@ impl Operator {
                 // The source's retention has changed, or the clocks differ.
                 MirrorError::LaterStart(..) => {
                     options.accepts_later_start = true;
+                    None
+                }
+                // The source's minimum was raised after the mirror was created.
+                MirrorError::LowerMinIsr(..) => {
+                    options.configs.insert(topic_keys::MIN_INSYNC_REPLICAS.name().to_owned(), "1".to_owned());
                     None
                 }
                 MirrorError::NoMirror(_) => self.start(self.options.clone()).sync_topics().await.err(),

@@ -9,6 +9,7 @@ pub mod damage;
 mod internal_topics;
 pub mod leaderless;
 mod local;
+mod lowered_min_isr;
 mod probe;
 mod problems;
 pub mod tiering;
@@ -104,6 +105,8 @@ pub struct ClusterHealth {
     origin: AddressOrigin,
     /// The `min.insync.replicas` of at least the topics that are under-replicated.
     pub min_isr: SortedMap<String, usize>,
+    /// What is wrong with each topic that has kept the temporary `min.insync.replicas` of a move.
+    lowered_min_isr: Vec<String>,
     /// The damage in the logs of the topics.
     pub damage: DamageSurvey,
     /// Why the topics could not be described.
@@ -124,6 +127,7 @@ impl ClusterHealth {
             local,
             origin: AddressOrigin::CommandLine,
             min_isr: SortedMap::new(),
+            lowered_min_isr: Vec::new(),
             damage: DamageSurvey::default(),
             topics_error: None,
         }
@@ -171,6 +175,7 @@ impl ClusterHealth {
                 Ok(messages) => self.uncreatable_topics = messages,
                 Err(error) => self.topics_error = Some(error),
             }
+            self.lowered_min_isr = Box::pin(self.find_lowered_min_isr(&admin)).await;
         }
         if *scope == SurveyScope::Everything && self.local.is_none() {
             Box::pin(self.probe_fenced_brokers(&admin, plan)).await;

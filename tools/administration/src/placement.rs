@@ -5,6 +5,7 @@
 //! [`ReplicationThrottle`].
 
 mod goal;
+mod min_isr;
 mod mover;
 mod plan;
 mod retry;
@@ -12,6 +13,7 @@ mod survey;
 mod throttle;
 
 pub use goal::PlacementGoal;
+pub use min_isr::MinIsr;
 pub use mover::ReplicaMover;
 pub use plan::{PartitionMove, PlanScope, ReplicaAssignment, TooFewBrokers, plan};
 pub use survey::{DescribedPartitions, PlacementSurvey, Reassignments};

@@ -21,9 +21,10 @@ const ALWAYS_COPIED: [&str; 7] = [
     topic_keys::RETENTION_MS.name(),
 ];
 
-/// The beginnings of the keys that depend on the source's brokers: its replicas, throttles and tiered storage.
-const OF_CLUSTER: [&str; 5] =
-    [topic_keys::MIN_INSYNC_REPLICAS.name(), "leader.replication.", "follower.replication.", "remote.", "local."];
+/// The beginnings of the keys that depend on the source's brokers: its throttles and tiered storage.
+const OF_CLUSTER: [&str; 4] = ["leader.replication.", "follower.replication.", "remote.", "local."];
+
+const MIN_ISR: &str = topic_keys::MIN_INSYNC_REPLICAS.name();
 
 /// The configs for the mirror of a topic.
 #[derive(Debug, Default)]
@@ -49,7 +50,10 @@ impl ConfigPlan {
             if key == mirror::KEY || plan.copied.get(key) == Some(value) {
                 continue;
             }
-            let is_wanted = entry.source == ConfigSource::DynamicTopic.code() || ALWAYS_COPIED.contains(&key.as_str());
+            // An inherited minimum of 1 guarantees nothing, and must not replace a higher one of the target.
+            let is_guarantee = key == MIN_ISR && value != "1";
+            let is_own = entry.source == ConfigSource::DynamicTopic.code();
+            let is_wanted = is_own || is_guarantee || ALWAYS_COPIED.contains(&key.as_str());
             if !is_wanted {
                 if entry.source != ConfigSource::Default.code() {
                     plan.not_inherited.push(format!("{key}={value}"));
@@ -66,6 +70,19 @@ impl ConfigPlan {
             }
         }
         plan
+    }
+
+    /// Returns the `min.insync.replicas` that the mirror gets, if it gets one.
+    pub fn min_isr(&self) -> Option<i16> {
+        self.copied.get(MIN_ISR)?.parse().ok()
+    }
+
+    /// Returns the planned `min.insync.replicas` if an existing mirror inherits a lower one. A value on the mirror itself
+    /// is the user's choice.
+    pub fn min_isr_lost_in(&self, target: &DescribedConfigs) -> Option<i16> {
+        let entry = target.get(MIN_ISR).filter(|entry| entry.source != ConfigSource::DynamicTopic.code())?;
+        let inherited: i16 = entry.value.as_ref()?.parse().ok()?;
+        self.min_isr().filter(|planned| inherited < *planned)
     }
 
     /// Returns the planned configs that an existing mirror does not have, as `KEY=VALUE`.
@@ -134,17 +151,9 @@ mod tests {
     use super::*;
     use crate::NamePatterns;
 
-    fn plan(purpose: MirrorPurpose) -> ConfigPlan {
+    fn described(entries: &[(&str, &str, ConfigSource)]) -> DescribedConfigs {
         let mut described = DescribedConfigs::new();
-        for (key, value, source) in [
-            ("retention.ms", "1000", ConfigSource::StaticBroker),
-            ("segment.ms", "2000", ConfigSource::StaticBroker),
-            ("flush.ms", "3000", ConfigSource::Default),
-            ("compression.type", "lz4", ConfigSource::DynamicTopic),
-            ("min.insync.replicas", "2", ConfigSource::DynamicTopic),
-            ("confluent.tier.enable", "true", ConfigSource::DynamicTopic),
-            (mirror::KEY, mirror::PROMOTED, ConfigSource::DynamicTopic),
-        ] {
+        for &(key, value, source) in entries {
             let entry = ConfigEntry {
                 value: Some(value.to_owned()),
                 source: source.code(),
@@ -154,14 +163,27 @@ mod tests {
             };
             described.insert(key.to_owned(), entry);
         }
+        described
+    }
+
+    fn plan(purpose: MirrorPurpose) -> ConfigPlan {
+        let described = described(&[
+            ("retention.ms", "1000", ConfigSource::StaticBroker),
+            ("segment.ms", "2000", ConfigSource::StaticBroker),
+            ("flush.ms", "3000", ConfigSource::Default),
+            ("compression.type", "lz4", ConfigSource::DynamicTopic),
+            ("min.insync.replicas", "2", ConfigSource::DynamicTopic),
+            ("confluent.tier.enable", "true", ConfigSource::DynamicTopic),
+            (mirror::KEY, mirror::PROMOTED, ConfigSource::DynamicTopic),
+        ]);
         ConfigPlan::new(&described, &MirrorOptions::new(purpose, NamePatterns::default()))
     }
 
     #[test]
     fn mirror_gets_own_configs_and_inherited_retention() {
         let plan = plan(MirrorPurpose::ContinuousCopy);
-        assert_eq!(plan.missing_in(&DescribedConfigs::new()), ["compression.type=lz4", "retention.ms=1000"]);
-        assert_eq!(plan.left_out, ["confluent.tier.enable=true", "min.insync.replicas=2"]);
+        assert_eq!(plan.missing_in(&DescribedConfigs::new()), ["compression.type=lz4", "min.insync.replicas=2", "retention.ms=1000"]);
+        assert_eq!(plan.left_out, ["confluent.tier.enable=true"]);
         assert_eq!(plan.not_inherited, ["segment.ms=2000"]);
     }
 
@@ -191,7 +213,21 @@ mod tests {
     fn one_time_copy_has_unlimited_retention_and_names_that_of_source() {
         let plan = plan(MirrorPurpose::OneTimeCopy);
         let copied = plan.missing_in(&DescribedConfigs::new());
-        assert_eq!(copied, ["compression.type=lz4", "retention.bytes=-1", "retention.ms=-1"]);
-        assert_eq!(plan.left_out, ["confluent.tier.enable=true", "min.insync.replicas=2", "retention.ms=1000"]);
+        assert_eq!(copied, ["compression.type=lz4", "min.insync.replicas=2", "retention.bytes=-1", "retention.ms=-1"]);
+        assert_eq!(plan.left_out, ["confluent.tier.enable=true", "retention.ms=1000"]);
+    }
+
+    #[test]
+    fn mirror_gets_minimum_that_source_guarantees_and_loses_it_only_by_choice() {
+        let options = MirrorOptions::new(MirrorPurpose::Promotion, NamePatterns::default());
+        let minimum = |value, source| described(&[(MIN_ISR, value, source)]);
+        let plan = |value, source| ConfigPlan::new(&minimum(value, source), &options);
+        assert_eq!(plan("1", ConfigSource::DynamicTopic).min_isr(), Some(1));
+        assert_eq!(plan("1", ConfigSource::StaticBroker).min_isr(), None);
+
+        let inherited = plan("2", ConfigSource::StaticBroker);
+        assert_eq!(inherited.min_isr_lost_in(&minimum("1", ConfigSource::Default)), Some(2));
+        assert_eq!(inherited.min_isr_lost_in(&minimum("2", ConfigSource::StaticBroker)), None);
+        assert_eq!(inherited.min_isr_lost_in(&minimum("1", ConfigSource::DynamicTopic)), None);
     }
 }

@@ -153,6 +153,30 @@ pub enum MirrorError {
     /// This group of the source may still commit offsets.
     #[error("the group {0} still has members in the source: stop them, or leave it out of --groups")]
     ActiveGroup(String),
+    /// This group of the source has read further in the target, as the text says, and is not known to have moved.
+    #[error(
+        "the group {0} is ahead in the target, {1}: if its consumers have moved, name it in --moved; otherwise it would \
+         skip records, so delete it in the target, and its offsets are copied again"
+    )]
+    GroupAhead(String, String),
+    /// This share group of the source reads a mirrored topic, and would start at its end in the target.
+    #[error(
+        "the share group {0} is not copied, and would skip the records that it has not finished: set its offsets in the \
+         target and name it in --moved, or leave it out of --groups"
+    )]
+    ShareGroup(String),
+    /// This mirror would get fewer replicas than its source needs to acknowledge a record, which is the number.
+    #[error(
+        "the mirror of {0} would have fewer replicas than the source's min.insync.replicas={1}: add brokers to the \
+         target, or choose the number with --replicas"
+    )]
+    TooFewBrokers(String, i16),
+    /// This mirror inherits a lower `min.insync.replicas` than that of its source, which is the number.
+    #[error(
+        "the mirror {0} has a lower min.insync.replicas than its source: run `gregor config set min.insync.replicas={1} \
+         --topic {0}`, or set the value that you want in that way"
+    )]
+    LowerMinIsr(String, i16),
     /// All checks have passed, and the promotion itself has failed. After any other error, nothing is promoted.
     #[error("{0}; some mirrors may be promoted already")]
     PartlyPromoted(Box<MirrorError>),

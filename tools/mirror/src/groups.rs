@@ -1,7 +1,8 @@
 //! Copies the committed offsets of consumer groups.
 //!
 //! An offset in the target is never lowered, because its consumers may have moved there and gone on. So a group that an
-//! operator rewinds in the source stays ahead in the target too. The copier cannot distinguish the two, and names both.
+//! operator rewinds in the source stays ahead in the target too. The copier cannot distinguish the two, so a promotion
+//! refuses such a group until the operator says that it has moved.
 //!
 //! Kafka has no conditional commit. If a consumer commits and leaves in the moment between the copier's read and its commit,
 //! the group still goes back to its offset in the source.
@@ -30,6 +31,8 @@ type Partitions = SortedMap<PartitionName, PartitionProgress>;
 /// A group of the source that reads a selected topic.
 #[derive(Default)]
 struct SourceGroup {
+    /// Its name in the source.
+    name: String,
     has_members: bool,
     /// Its offsets in the mirrored topics.
     offsets: OffsetMap,
@@ -47,12 +50,17 @@ struct SourceGroup {
 struct OffsetDifference {
     name: PartitionName,
     in_target: Offset,
-    in_source: Offset,
+    /// `None` if the group has never committed there.
+    in_source: Option<Offset>,
 }
 
 impl fmt::Display for OffsetDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "at offset {} of {}, and at {} in the source", self.in_target, self.name, self.in_source)
+        write!(f, "at offset {} of {}, and ", self.in_target, self.name)?;
+        match self.in_source {
+            Some(offset) => write!(f, "at {offset} in the source"),
+            None => f.write_str("without an offset in the source"),
+        }
     }
 }
 
@@ -77,7 +85,8 @@ impl Mirror {
     /// members in the target keeps its offsets, and any other keeps those that are higher.
     ///
     /// # Errors
-    /// The last failure; earlier ones become notes. For a promotion, a group with members in the source is one.
+    /// The last failure; earlier ones become notes. For a promotion, a group with members in the source is one, and so is
+    /// a group that would skip records in the target.
     pub async fn sync_groups(&mut self) -> Result<(), MirrorError> {
         if self.progress.partitions().is_empty() || self.options.groups.is_empty() {
             return Ok(());
@@ -88,17 +97,21 @@ impl Mirror {
         for groups in groups.chunks(ENTRIES_MAX) {
             let groups = Box::pin(self.read_groups(groups, &mut failures)).await;
             let partitions = partitions_to_commit(self.progress.partitions(), self.options.purpose)?;
-            Box::pin(self.copy_groups(groups, &partitions, &mut failures)).await;
+            let plans = Box::pin(self.plan_groups(groups, &partitions, &mut failures)).await;
+            Box::pin(self.copy_groups(plans, &mut failures)).await;
         }
         self.last_of(failures)
     }
 
-    /// Checks that no group of the selected topics has members in the source. Commits nothing.
+    /// Checks that no group of the selected topics has members in the source, or would skip records. Commits nothing.
     pub(crate) async fn check_groups(&mut self) -> Result<(), MirrorError> {
         let groups = Box::pin(self.selected_groups()).await?;
         let mut failures = Vec::new();
         for groups in groups.chunks(ENTRIES_MAX) {
-            Box::pin(self.read_groups(groups, &mut failures)).await;
+            let groups = Box::pin(self.read_groups(groups, &mut failures)).await;
+            // Like a continuous copy, this leaves out the partitions that have an obstacle.
+            let partitions = partitions_to_commit(self.progress.partitions(), MirrorPurpose::ContinuousCopy)?;
+            Box::pin(self.plan_groups(groups, &partitions, &mut failures)).await;
         }
         self.last_of(failures)
     }
@@ -115,18 +128,32 @@ impl Mirror {
             self.note(format!("no group of the source matches '{pattern}'"));
         }
 
-        let mut selected = Vec::new();
-        for group in listed {
-            if !self.options.groups.matches(&group.group_id) {
-                continue;
-            }
-            if group.group_type == Some(GroupType::Share) {
-                self.note(format!("the share group {} is not copied: set its offsets in the target", group.group_id));
-            } else {
-                selected.push(group);
+        Ok(listed.into_iter().filter(|group| self.options.groups.matches(&group.group_id)).collect())
+    }
+
+    /// Names the share groups, which are not copied. For a promotion, one that reads a mirrored topic is a failure.
+    async fn check_share_groups(&mut self, groups: &[&GroupListing], failures: &mut Vec<MirrorError>) {
+        let mut not_moved = SortedSet::new();
+        for GroupListing { group_id, .. } in groups {
+            if self.options.purpose != MirrorPurpose::Promotion {
+                self.note(format!("the share group {group_id} is not copied: set its offsets in the target"));
+            } else if !self.options.moved_groups.matches(group_id) {
+                not_moved.insert(group_id.clone());
             }
         }
-        Ok(selected)
+        if not_moved.is_empty() {
+            return;
+        }
+
+        for (name, offsets) in admin(&self.source).list_share_group_offsets(&not_moved).await {
+            match offsets {
+                Ok(offsets) if offsets.keys().any(|tp| self.topics.borrow().contains_key(&*tp.topic)) => {
+                    failures.push(MirrorError::ShareGroup(name));
+                }
+                Ok(_) => {}
+                Err(error) => failures.push(Source.failed(&format!("read the offsets of {name}"), error)),
+            }
+        }
     }
 
     /// Returns the groups that read a selected topic, by their names in the target.
@@ -135,6 +162,10 @@ impl Mirror {
         groups: &[GroupListing],
         failures: &mut Vec<MirrorError>,
     ) -> SortedMap<String, SourceGroup> {
+        let (share_groups, groups): (Vec<_>, Vec<_>) =
+            groups.iter().partition(|group| group.group_type == Some(GroupType::Share));
+        Box::pin(self.check_share_groups(&share_groups, failures)).await;
+
         let names = SortedSet::from_iter(groups.iter().map(|group| group.group_id.clone()));
         let mut results = admin(&self.source).list_group_offsets(&names).await;
         let mirrored = SortedSet::from_iter(self.topics.borrow().keys().cloned());
@@ -173,6 +204,7 @@ impl Mirror {
 
             let stopped = all_stopped.iter().find(|partition| offsets.contains_key(&partition.source));
             let group = SourceGroup {
+                name: group_id.clone(),
                 has_members,
                 stopped: stopped.map(|partition| partition.source.clone()),
                 offsets,
@@ -185,18 +217,19 @@ impl Mirror {
         read
     }
 
-    async fn copy_groups(
-        &mut self,
+    /// Compares the groups with those of the target. Leaves out a group that stands in the way of a promotion.
+    async fn plan_groups(
+        &self,
         groups: SortedMap<String, SourceGroup>,
         partitions: &Partitions,
         failures: &mut Vec<MirrorError>,
-    ) {
+    ) -> Vec<(String, SourceGroup, GroupPlan)> {
+        let mut plans = Vec::new();
         if groups.is_empty() {
-            return;
+            return plans;
         }
-        let target = admin(&self.target);
         let names = SortedSet::from_iter(groups.keys().cloned());
-        let mut results = target.list_group_offsets(&names).await;
+        let mut results = admin(&self.target).list_group_offsets(&names).await;
 
         for (name, group) in groups {
             let present = match results.remove(&name).expect("every requested group has a result") {
@@ -207,11 +240,25 @@ impl Mirror {
                 }
             };
             let mut plan = GroupPlan::new(group.offsets.clone(), &present, partitions);
+            if let Some(ahead) = &plan.ahead
+                && self.options.purpose == MirrorPurpose::Promotion
+                && !self.options.moved_groups.matches(&group.name)
+            {
+                failures.push(MirrorError::GroupAhead(group.name, ahead.to_string()));
+                continue;
+            }
             // The last commit also renews the offsets, which expire in a group without members.
             if self.options.purpose == MirrorPurpose::ContinuousCopy {
                 plan.commits.retain(|tp, offset| present.get(tp) != Some(&*offset));
             }
+            plans.push((name, group, plan));
+        }
+        plans
+    }
 
+    async fn copy_groups(&mut self, plans: Vec<(String, SourceGroup, GroupPlan)>, failures: &mut Vec<MirrorError>) {
+        let target = admin(&self.target);
+        for (name, group, plan) in plans {
             let mut committed = Ok(());
             if !plan.commits.is_empty() {
                 let results = target.alter_group_offsets(&name, &plan.commits).await;
@@ -257,6 +304,16 @@ impl GroupPlan {
     /// Takes the group's offsets in the source and in the target.
     fn new(committed: OffsetMap, present: &OffsetMap, partitions: &Partitions) -> Self {
         let mut plan = Self::default();
+        for (name, partition) in partitions.iter().filter(|_| !present.is_empty()) {
+            if let (Some(kept), Some(copied)) = (present.get(&partition.target), &partition.status.offsets)
+                && !committed.contains_key(name)
+                && kept.offset > copied.start
+            {
+                let name = partition.target.clone();
+                plan.ahead.get_or_insert(OffsetDifference { name, in_target: kept.offset, in_source: None });
+            }
+        }
+
         for (name, commit) in committed {
             if let Some(partition) = partitions.get(&name)
                 && let Some(copied) = &partition.status.offsets
@@ -276,7 +333,7 @@ impl GroupPlan {
     #[mutant("mirror-rewinds-moved-group", *kept > offset => false)]
     fn add(&mut self, name: &PartitionName, copied: &Range<Offset>, commit: OffsetAndMetadata, kept: Option<Offset>) {
         let in_source = commit.offset;
-        let difference = |in_target| OffsetDifference { name: name.clone(), in_target, in_source };
+        let difference = |in_target| OffsetDifference { name: name.clone(), in_target, in_source: Some(in_source) };
         let offset = in_source.max(copied.start).min(copied.end);
 
         if let Some(kept) = kept.filter(|kept| *kept > offset) {
@@ -374,6 +431,18 @@ mod tests {
         let plan = plan(3, Some(16));
         assert_eq!(plan.skipping, None);
         assert_eq!(plan.ahead.unwrap().to_string(), "at offset 16 of copy-a-0, and at 3 in the source");
+    }
+
+    #[test]
+    fn group_is_ahead_where_it_has_read_only_in_target() {
+        let status = CopyStatus { offsets: Some(Offset(10)..Offset(20)), ..CopyStatus::default() };
+        let partitions = Partitions::from([(name("a"), PartitionProgress { source: name("a"), target: name("a"), status })]);
+        let ahead = |offset| {
+            let present = OffsetMap::from([(name("a"), commit(offset, None))]);
+            GroupPlan::new(OffsetMap::new(), &present, &partitions).ahead.map(|ahead| ahead.to_string())
+        };
+        assert_eq!(ahead(10), None);
+        assert_eq!(ahead(11).unwrap(), "at offset 11 of a-0, and without an offset in the source");
     }
 
     #[test]

@@ -27,6 +27,9 @@ pub struct MirrorOptions {
     pub excluded_topics: NamePatterns,
     /// The consumer groups, by their names in the source.
     pub groups: NamePatterns,
+    /// The groups whose consumers have moved to the target, by their names in the source. A promotion refuses any other
+    /// group that would skip records there.
+    pub moved_groups: NamePatterns,
     /// What precedes the name of each topic and group in the target.
     pub prefix: String,
     /// A partition that has no record yet starts at the first one with at least this timestamp.
@@ -56,6 +59,7 @@ impl MirrorOptions {
             topics,
             excluded_topics: NamePatterns::default(),
             groups: NamePatterns::default(),
+            moved_groups: NamePatterns::default(),
             prefix: String::new(),
             since: None,
             replicas: None,

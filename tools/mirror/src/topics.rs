@@ -249,7 +249,13 @@ impl Mirror {
                     topic.partitions = source.partitions;
                     plan.to_grow.insert(topic.target.to_string(), source.partitions);
                 }
-                let missing = ConfigPlan::new(&source.configs, &self.options).missing_in(&target.configs).join(" ");
+                let configs = ConfigPlan::new(&source.configs, &self.options);
+                if purpose == MirrorPurpose::Promotion
+                    && let Some(min_isr) = configs.min_isr_lost_in(&target.configs)
+                {
+                    plan.failures.push(MirrorError::LowerMinIsr(topic.target.to_string(), min_isr));
+                }
+                let missing = configs.missing_in(&target.configs).join(" ");
                 if !missing.is_empty() {
                     let command = format!("gregor config set {missing} --topic {}", topic.target);
                     self.note(format!("the configs of a mirror differ: to copy them, run `{command}`"));
@@ -351,8 +357,14 @@ impl Mirror {
             cluster_id: cluster_id.to_owned(),
         };
         let target = self.options.name_in_target(name);
-        let replicas = self.replicas_for(name).await?;
-        let ConfigPlan { copied, left_out, not_inherited } = ConfigPlan::new(&source.configs, &self.options);
+        let configs = ConfigPlan::new(&source.configs, &self.options);
+        let min_isr = configs.min_isr().unwrap_or(1);
+        let replicas = self.replicas_for(name, min_isr).await?;
+        if replicas < min_isr {
+            let replicas = counted(replicas, "replica");
+            self.note(format!("{target} has {replicas}, which is all that its min.insync.replicas={min_isr} can require"));
+        }
+        let ConfigPlan { copied, left_out, not_inherited } = configs;
         let wanted = NewTopic { configs: copied, ..NewTopic::new(&target, source.partitions, replicas) };
         let wanted = [wanted.with_config(mirror::KEY, &origin.to_string())];
 
@@ -382,8 +394,9 @@ impl Mirror {
         })
     }
 
-    /// A broker that is down counts, so that a restart does not leave a mirror with fewer replicas.
-    async fn replicas_for(&mut self, name: &str) -> Result<i16, MirrorError> {
+    /// A broker that is down counts, so that a restart does not leave a mirror with fewer replicas. A one-time copy
+    /// takes what the target has, because producers go on writing to its source.
+    async fn replicas_for(&mut self, name: &str, min_isr: i16) -> Result<i16, MirrorError> {
         if let Some(replicas) = self.options.replicas {
             return Ok(replicas);
         }
@@ -396,6 +409,9 @@ impl Mirror {
         let counts = topic.partitions.values().map(|partition| partition.replicas.len());
         let in_source = counts.min().unwrap_or(brokers.len());
         if in_source > brokers.len() {
+            if (brokers.len() as i16) < min_isr && self.options.purpose != MirrorPurpose::OneTimeCopy {
+                return Err(MirrorError::TooFewBrokers(name.to_owned(), min_isr));
+            }
             let available = counted(brokers.len(), "broker");
             self.note(format!("{name} has {in_source} replicas in the source, but the target has only {available}"));
         }

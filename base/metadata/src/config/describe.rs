@@ -36,12 +36,17 @@ pub struct DescribedConfig {
 impl DescribedConfig {
     /// Spells the value as Kafka prints it after parsing it: `TRUE` becomes `true`, and the ratio `1` becomes `1.0`.
     /// DescribeConfigs does that for topics and groups (`ConfigDef.convertToString`).
+    ///
+    /// Unlike in Kafka, the synonym of `min.insync.replicas` keeps a leading zero, with which gregor's commands mark the
+    /// value that they set for the time of a reassignment.
     #[must_use]
     pub fn with_canonical_value(mut self) -> Self {
         let Some(kind) = self.kind else { return self };
         self.value = self.value.map(|value| canonical(kind, &value).unwrap_or(value));
         if matches!(self.source, ConfigSource::DynamicTopic | ConfigSource::DynamicGroup)
             && let Some(overridden) = self.synonyms.first_mut()
+            && !(self.name == super::topic_keys::MIN_INSYNC_REPLICAS.name()
+                && overridden.value.as_ref().is_some_and(|text| text.starts_with('0')))
         {
             overridden.value.clone_from(&self.value);
         }

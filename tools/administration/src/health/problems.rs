@@ -120,6 +120,7 @@ impl ClusterHealth {
         problems.extend(self.damaged_partitions());
         problems.extend(super::tiering::problems(&self.damage.tiers));
         problems.extend(self.conditions(ConditionSeverity::Degraded).map(Problem::degraded));
+        problems.extend(self.lowered_min_isr.iter().cloned().map(Problem::degraded));
         problems.extend(self.unchecked_brokers());
         problems.extend(self.missing_nodes().into_iter().map(Problem::degraded));
         problems.extend(self.under_replicated_partitions());

@@ -31,7 +31,7 @@ const SYNC_PERIOD: Duration = Duration::from_secs(5);
 /// The cluster of --from is the source, and is only read. The target is the cluster of --bootstrap, and must be gregor.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor mirror copy --from staging --topic 'orders.*' --from-time 2h --groups billing\n  gregor mirror run --from kafka:9092 --topic '.*' --topic _schemas\n  gregor mirror promote --from kafka:9092 --topic '.*' --topic _schemas"
+    after_help = "Examples:\n  gregor mirror copy --from staging --topic 'orders.*' --from-time 2h --groups billing\n  gregor mirror run --from kafka:9092 --topic '.*' --topic _schemas\n  gregor mirror promote --from kafka:9092 --topic '.*' --topic _schemas --moved billing"
 )]
 pub struct MirrorArgs {
     #[command(flatten)]
@@ -66,8 +66,11 @@ enum Command {
     Promote {
         #[command(flatten)]
         selection: SelectionArgs,
+        /// Regular expression for the groups whose consumers have moved, and which may be ahead in the target; can be repeated
+        #[arg(long, value_name = "REGEX")]
+        moved: Vec<String>,
         /// Promote the mirrors as they are, without the source; a transaction may be there only in part
-        #[arg(long, conflicts_with_all = ["from", "from_config", "groups", "acls"])]
+        #[arg(long, conflicts_with_all = ["from", "from_config", "groups", "moved", "acls"])]
         accept_data_loss: bool,
         /// Output format
         #[arg(long, short, value_enum, default_value = "table")]
@@ -206,11 +209,12 @@ impl Command {
                 let options = creation.apply(selection.options(MirrorPurpose::ContinuousCopy, &target)?);
                 run(selection.start(target, options).await?, metrics).await
             }
-            Self::Promote { selection, accept_data_loss: false, output } => {
-                let options = selection.options(MirrorPurpose::Promotion, &target)?;
+            Self::Promote { selection, moved, accept_data_loss: false, output } => {
+                let moved_groups = NamePatterns::new(&moved).map_err(CliError::usage)?;
+                let options = MirrorOptions { moved_groups, ..selection.options(MirrorPurpose::Promotion, &target)? };
                 promote(selection.start(target, options).await?, output).await
             }
-            Self::Promote { selection, accept_data_loss: true, output } => {
+            Self::Promote { selection, accept_data_loss: true, output, .. } => {
                 let options = selection.options(MirrorPurpose::Promotion, &target)?;
                 promote_with_data_loss(&connect(target).await?, &options, output).await
             }

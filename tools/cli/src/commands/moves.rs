@@ -3,6 +3,8 @@
 mod min_isr;
 mod report;
 
+pub use min_isr::TemporaryMinIsr;
+
 use crate::{
     logging::announce,
     output::{self, CliError, OutputFormat},
@@ -65,7 +67,7 @@ impl MoveArgs {
         let is_brief = bytes <= BRIEF_COPY_BYTES && self.throttle.is_none() && survey.running.is_empty();
         let admin = &session.admin;
         let may_interrupt = self.interrupt_writes || is_brief;
-        let mut temporary = Box::pin(min_isr::check(admin, survey, &moves, may_interrupt, is_dry_run)).await?;
+        let mut temporary = Box::pin(min_isr::check(admin, survey, goal, &moves, may_interrupt, is_dry_run)).await?;
         if let PlacementGoal::Factor(topic, factor) = goal {
             Box::pin(min_isr::warn_if_lowered(admin, topic, *factor)).await?;
         }

@@ -3,7 +3,7 @@
 
 use super::{
     BootstrapArgs, Intent,
-    moves::{self, placement_session},
+    moves::{self, TemporaryMinIsr, placement_session},
 };
 use crate::{
     output::{self, CliError, OutputFormat, counted},
@@ -11,12 +11,12 @@ use crate::{
 };
 use administration::{
     consumer_groups::TopicScope,
-    placement::{self, PlacementSurvey, RATE_KEYS, ReplicationThrottle, ThrottleRate},
+    placement::{self, MinIsr, PlacementSurvey, RATE_KEYS, ReplicationThrottle, ThrottleRate},
     text::format_bytes,
 };
 use clap::Subcommand;
-use client::ErrorCode;
-use collections::SortedMap;
+use client::{BrokerId, ErrorCode, PartitionName};
+use collections::{SortedMap, SortedSet};
 use runtime::task::block_on_real;
 use serde_json::json;
 use std::process::ExitCode;
@@ -51,6 +51,9 @@ enum Command {
         /// Topics, each optionally with a list of partitions (default: all reassignments)
         #[arg(value_name = "TOPIC[:PARTITION,..]", value_parser = TopicScope::parse)]
         topics: Vec<TopicScope>,
+        /// Cancel although fewer than min.insync.replicas of the original replicas have the latest records
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -64,7 +67,7 @@ impl ReassignmentArgs {
                 match self.command {
                     Command::List => list(&survey, self.output),
                     Command::Throttle { rate } => throttle(&session, &survey, rate, self.output).await,
-                    Command::Cancel { topics } => cancel(&session, &survey, &topics, self.output).await,
+                    Command::Cancel { topics, force } => cancel(&session, &survey, &topics, force, self.output).await,
                 }
             };
             session.watch(Dependency::Controller, Box::pin(work)).await
@@ -137,6 +140,7 @@ async fn cancel(
     session: &Session,
     survey: &PlacementSurvey,
     topics: &[TopicScope],
+    force: bool,
     format: OutputFormat,
 ) -> Result<(), CliError> {
     let mut cancelled = Vec::new();
@@ -150,6 +154,10 @@ async fn cancel(
         }
         selected.extend(partitions);
     }
+    if !force {
+        Box::pin(check_copies(session, survey, &selected)).await?;
+    }
+
     let targets: SortedMap<_, _> = selected.into_iter().map(|tp| (tp, None)).collect();
     for (tp, outcome) in session.admin.alter_partition_reassignments(&targets).await? {
         match outcome {
@@ -161,9 +169,61 @@ async fn cancel(
     let placement = placement_session(session);
     let mut throttle = ReplicationThrottle::find(&placement, survey, None).await?;
     throttle.release(&placement).await?;
+    // Without an argument, this includes the topics whose copy has ended after their command was interrupted.
+    let covered = survey.partitions.keys().filter(|tp| topics.is_empty() || targets.contains_key(*tp));
+    let names = SortedSet::from_iter(covered.map(|tp| tp.topic.to_string()));
+    let mut temporary = Box::pin(TemporaryMinIsr::find(&session.admin, names)).await?;
+    Box::pin(temporary.delete(&session.admin)).await?;
+
     match format {
         OutputFormat::Table => println!("cancelled {}", counted(cancelled.len(), "reassignment")),
         OutputFormat::Json => output::print_json(&json!({ "cancelled": cancelled }))?,
     }
     output::report_failures(failures)
+}
+
+/// Fails if a cancellation would delete copies on which the acknowledgement of records has relied.
+async fn check_copies(session: &Session, survey: &PlacementSurvey, selected: &[PartitionName]) -> Result<(), CliError> {
+    let topics = SortedSet::from_iter(selected.iter().map(|tp| tp.topic.to_string()));
+    let settings = MinIsr::describe(&session.admin, topics).await?;
+    for tp in selected {
+        let Some((_, partition)) = survey.partitions.get(tp) else { continue };
+        let sources = &survey.running[tp].sources;
+        let setting = settings.get(&*tp.topic).and_then(|setting| *setting.as_ref().ok()?);
+        // A minimum that cannot be read may be as high as the number of replicas.
+        let min_isr = setting.map_or(sources.len(), MinIsr::current);
+        if let Some(left) = too_few_copies(&partition.isr, sources, min_isr) {
+            return Err(CliError::new(format!(
+                "a cancellation would leave the latest records of {tp} on {}, which is less than {}={min_isr}: let the \
+                 original replicas catch up, or add --force",
+                counted(left, "replica"),
+                MinIsr::KEY
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the number of in-sync replicas after a cancellation, if the cancellation reduces it to less than the minimum.
+fn too_few_copies(isr: &[BrokerId], sources: &[BrokerId], min_isr: usize) -> Option<usize> {
+    let left = isr.iter().filter(|id| sources.contains(id)).count();
+    (left < isr.len() && left < min_isr.min(sources.len())).then_some(left)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cancellation_is_refused_only_if_it_deletes_a_copy_that_the_minimum_needs() {
+        let left = |isr: &[i32], sources: &[i32], min_isr| {
+            let brokers = |ids: &[i32]| Vec::from_iter(ids.iter().copied().map(BrokerId));
+            too_few_copies(&brokers(isr), &brokers(sources), min_isr)
+        };
+        assert_eq!(left(&[1, 4], &[1, 2, 3], 2), Some(1));
+        assert_eq!(left(&[1, 4], &[1, 2, 3], 1), None);
+        assert_eq!(left(&[1, 2, 4], &[1, 2, 3], 2), None);
+        assert_eq!(left(&[1], &[1, 2, 3], 2), None);
+        assert_eq!(left(&[1, 4], &[1], 2), None);
+    }
 }

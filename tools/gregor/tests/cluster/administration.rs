@@ -71,6 +71,37 @@ fn topic_with_one_replica_accepts_writes_while_it_grows() {
 }
 
 #[test]
+fn min_isr_returns_after_command_that_lowered_it_was_killed() {
+    let nodes = cluster_with_orders("killed-grow");
+    ok(&nodes, "gregor topic create single -p 1 -r 1");
+    shows(&nodes, "topic list", "single 1 1 0 0");
+    ok(&nodes, "gregor produce single < records");
+    let grow = "gregor topic alter single -r 3 --execute";
+    let interrupt = || {
+        let mut command = shell(&nodes, &format!("exec {grow} --throttle 1 2>&1"));
+        let _growing = Process(command.stdout(Stdio::null()).spawn().unwrap());
+        shows(&nodes, "topic list", "single 1 3 1 0");
+        shows(&nodes, "config describe --topic single", "min.insync.replicas 1");
+    };
+
+    interrupt();
+    ok(&nodes, "gregor reassignment cancel");
+    shows(&nodes, "config describe --topic single", "min.insync.replicas 2");
+    shows(&nodes, "topic list", "single 1 1 0 0");
+
+    interrupt();
+    ok(&nodes, "gregor reassignment throttle none");
+    wait_for(&nodes, "gregor doctor; test $? = 3", "has left topic single with min.insync.replicas=1 instead of 2");
+    ok(&nodes, grow);
+    shows(&nodes, "config describe --topic single", "min.insync.replicas 2");
+
+    ok(&nodes, "gregor config set min.insync.replicas=1 --topic single");
+    shows(&nodes, "config describe --topic single", "min.insync.replicas 1");
+    assert!(ok(&nodes, grow).contains("topic single keeps min.insync.replicas=1"));
+    shows(&nodes, "config describe --topic single", "min.insync.replicas 1");
+}
+
+#[test]
 fn reassignment_is_listed_cancelled_and_throttled_while_its_command_waits() {
     let nodes = cluster_with_orders("reassign");
     let reassign = "exec gregor topic reassign orders -p 0 --execute --to";

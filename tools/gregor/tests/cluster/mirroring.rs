@@ -108,11 +108,47 @@ fn group_moves_before_promotion_and_mirror_follows_start_of_source() {
     assert!(errors.contains("_schemas is left out") && errors.contains("give --accept-missed-records"), "{errors}");
     assert_eq!(target.ok("consume events --from-beginning --exit"), "a\nb\nc\n");
 
-    let notes = ok(&target, &format!("{promote} --topic _schemas --accept-missed-records"));
-    assert!(notes.contains("offsets 3 to 4 of events-0") && notes.contains("billing is ahead"), "{notes}");
+    let promote = format!("{promote} --topic _schemas --accept-missed-records");
+    let errors = errors_of(&target, &format!("{promote} --moved shipping"));
+    assert!(errors.contains("offsets 3 to 4 of events-0"), "{errors}");
+    assert!(errors.contains("billing is ahead in the target, at offset 2 of orders-0, and at 1 in"), "{errors}");
+    errors_of(&target, "echo early | gregor produce orders -b $SERVER");
+
+    let notes = ok(&target, &format!("{promote} --moved billing"));
+    assert!(notes.contains("billing is ahead"), "{notes}");
     assert_eq!(target.ok("consume events --from-beginning --exit"), "f\n");
     assert_eq!(target.ok("consume orders --group billing -n 1"), "c\n");
     target.produce("_schemas", "d\n");
+}
+
+#[test]
+fn promotion_keeps_minimum_of_source_and_waits_for_its_share_groups() {
+    let source = TestCluster::start("mirror-minimum-source", 2);
+    let target = TestCluster::start("mirror-minimum-target", 1);
+    source.ok("topic create orders -p 1 -r 2 --config min.insync.replicas=2");
+    source.produce("orders", "a\n");
+    source.ok("config set share.auto.offset.reset=earliest --group workers");
+    source.ok("consume orders --share-group workers -n 1");
+
+    let selection = format!("-b $SERVER --from {} --topic orders", source.address());
+    let errors = errors_of(&target, &format!("gregor mirror run {selection}"));
+    assert!(errors.contains("fewer replicas than the source's min.insync.replicas=2"), "{errors}");
+    let run = format!("exec gregor mirror run {selection} -r 1");
+    let mut copier = Process(shell(&target, &run).stderr(Stdio::piped()).spawn().unwrap());
+    assert!(lines_of(copier.0.stderr.take().unwrap()).any(|line| line.contains("created the mirror orders")));
+    drop(copier);
+    let configs = "gregor config describe --all --topic orders -b $SERVER | tr -s ' '";
+    wait_for(&target, configs, "min.insync.replicas 2");
+
+    target.ok("config delete min.insync.replicas --topic orders");
+    wait_for(&target, configs, "min.insync.replicas 1");
+    let promote = format!("gregor mirror promote {selection}");
+    let errors = errors_of(&target, &promote);
+    assert!(errors.contains("the mirror orders has a lower min.insync.replicas"), "{errors}");
+    assert!(errors.contains("the share group workers is not copied, and would skip"), "{errors}");
+
+    target.ok("config set min.insync.replicas=1 --topic orders");
+    assert!(ok(&target, &format!("{promote} --moved workers")).contains("promoted 1 topic"));
 }
 
 #[test]

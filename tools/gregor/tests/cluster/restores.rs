@@ -1,6 +1,9 @@
 //! Restores of the metadata log from a backup, on real processes.
 
-use super::TestCluster;
+use super::{
+    TestCluster,
+    security::{assert_fails_with, ok, wait_for},
+};
 use std::{fs, process::Command, time::Duration};
 
 fn stdout(command: &mut Command) -> String {
@@ -44,4 +47,21 @@ fn broker_restarts_and_keeps_records_when_controller_is_restored() {
     produce("after\n");
     assert_eq!(read_orders(&nodes), "before\nafter\n");
     assert!(!stdout(&mut nodes.gregor(&["topic", "list"])).contains("lost"));
+}
+
+#[test]
+fn store_is_not_taken_over_while_follower_is_silent_and_not_yet_fenced() {
+    let options = ["--controllers", "1", "--override", "broker.session.timeout.ms=600000"];
+    let nodes = TestCluster::start_with("silent-follower", 2, &options);
+    ok(&nodes, "gregor install-tools bin");
+    let create = "--create --topic orders --replica-assignment 1:2 --config remote.storage.enable=true";
+    ok(&nodes, &format!("bin/kafka-topics --bootstrap-server $SERVER {create}"));
+    ok(&nodes, "echo a | gregor produce orders -b $SERVER");
+
+    let take_store = "gregor cluster take-store -b $SERVER";
+    cluster(&nodes, &["pause", "2"]);
+    wait_for(&nodes, take_store, "broker 2 has offline or silent replicas");
+    assert_fails_with(&nodes, &format!("{take_store} --execute"), "silent replicas on broker 2");
+    cluster(&nodes, &["heal"]);
+    wait_for(&nodes, &format!("{take_store} --execute"), "the cluster owns the object store");
 }

@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn lead_in_target_is_expected_only_without_members_in_source() {
-        let ahead = OffsetDifference { name: orders(), in_target: Offset(9), in_source: Offset(5) };
+        let ahead = OffsetDifference { name: orders(), in_target: Offset(9), in_source: Some(Offset(5)) };
         let plan = GroupPlan { ahead: Some(ahead), ..GroupPlan::default() };
         for has_members in [false, true] {
             let line = line(&SourceGroup { has_members, ..SourceGroup::default() }, &plan).unwrap();

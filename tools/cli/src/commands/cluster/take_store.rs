@@ -10,9 +10,10 @@ use crate::{
     session::{Dependency, Session},
 };
 use administration::health::tiering::{self, TierReports};
-use client::PartitionName;
-use client::admin::{Admin, AlterConfigOp, ConfigResource};
+use client::{ClientError, PartitionName};
+use client::admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigResource};
 use collections::{SortedMap, SortedSet};
+use futures_util::future::join_all;
 use metadata::config::{store_id, topic_keys};
 use protocol::{
     ids::{BrokerId, Offset},
@@ -27,6 +28,8 @@ use std::{ops::Range, path::Path, time::Duration};
 const TIMEOUT: Duration = Duration::from_secs(150);
 /// A leader that has failed tries again within `remote.log.manager.task.interval.ms`, and may need two attempts.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
+/// The time in which a broker must show that it runs and reaches the controller.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(500);
 const BROKERS: ConfigResource = ConfigResource::Broker(None);
 const PLAN: &str = "the cluster will take over the object store at the remote.log.storage.url of its brokers, and delete the \
@@ -43,7 +46,7 @@ pub struct TakeStoreArgs {
     /// Take the store over
     #[arg(long)]
     execute: bool,
-    /// Go on although a broker is down; after a restore, that broker can delete records from the store if it returns
+    /// Go on although a broker is down or does not answer; after a restore, that broker can delete records from the store if it returns
     #[arg(long, requires = "execute")]
     force: bool,
     /// Output format
@@ -55,7 +58,9 @@ impl TakeStoreArgs {
     /// Acts on the local cluster in `dir` if one is given, and otherwise on the cluster at the bootstrap servers.
     pub async fn run(self, dir: Option<&Path>) -> Result<(), CliError> {
         let session = connect(&self.bootstrap, dir, Intent::change_if(self.execute)).await?;
-        let before = session.watch(Dependency::Brokers, TierSurvey::take(&session)).await?;
+        let mut before = session.watch(Dependency::Brokers, TierSurvey::take(&session)).await?;
+        let silent = silent_brokers(&session.admin, &before.present()).await;
+        before.absent.extend(silent);
         let effects = before.effects(self.execute);
         if !self.execute {
             let plan = (PLAN.to_owned(), json!({ "taken": false }));
@@ -74,7 +79,16 @@ impl TakeStoreArgs {
         })??;
         let taken = (format!("the cluster owns the object store with id {id}"), json!({ "taken": true, "id": id }));
         output::print_changes(self.output, [taken].into_iter().chain(effects).map(Ok))?;
-        wait_until_settled(&session, &before).await
+        wait_until_settled(&session, &before).await?;
+
+        let silent = silent_brokers(&session.admin, &before.present()).await;
+        if silent.is_empty() || self.force {
+            return Ok(());
+        }
+        Err(CliError::new(format!(
+            "{} stopped answering, and may have missed the take-over: run the command again when all brokers run",
+            broker_list(&silent)
+        )))
     }
 }
 
@@ -83,7 +97,9 @@ struct TierSurvey {
     reports: TierReports,
     /// The partitions of tiered topics that have no leader, or whose leader has not responded.
     unknown: Vec<PartitionName>,
-    /// The brokers with an offline replica of a tiered partition.
+    /// The brokers with a replica of a tiered partition.
+    hosts: SortedSet<BrokerId>,
+    /// Those whose replica is offline, or that do not answer.
     absent: SortedSet<BrokerId>,
 }
 
@@ -111,8 +127,13 @@ impl TierSurvey {
             unknown.extend(partitions.filter(|tp| !reports.contains_key(tp)));
         }
         let partitions = topics.values().flat_map(|topic| &topic.partitions);
+        let hosts = partitions.clone().flat_map(|partition| partition.replicas.iter().copied()).collect();
         let absent = partitions.flat_map(|partition| partition.offline_replicas.iter().copied()).collect();
-        Ok(Self { reports, unknown, absent })
+        Ok(Self { reports, unknown, hosts, absent })
+    }
+
+    fn present(&self) -> Vec<BrokerId> {
+        self.hosts.difference(&self.absent).copied().collect()
     }
 
     /// Fails if a broker would miss the take-over, and go on trusting the leader epochs and the start of its restored log.
@@ -127,10 +148,9 @@ impl TierSurvey {
             )));
         }
         if !self.absent.is_empty() && !force {
-            let brokers: Vec<String> = self.absent.iter().map(|broker| format!("broker {broker}")).collect();
-            let brokers = brokers.join(" and ");
+            let brokers = broker_list(&self.absent);
             return Err(CliError::new(format!(
-                "tiered topics have offline replicas on {brokers}, which could later delete records from the store: \
+                "tiered topics have offline or silent replicas on {brokers}, which could later delete records from the store: \
                  start all brokers, or add --force if those replicas are lost or you have restored no backup"
             )));
         }
@@ -161,13 +181,31 @@ impl TierSurvey {
         }
         for broker in &self.absent {
             let text = format!(
-                "broker {broker} has offline replicas, which do not learn of the take-over: if you have restored a backup, \
+                "broker {broker} has offline or silent replicas, which do not learn of the take-over: if you have restored a backup, \
                  start it first, or it may later delete what the backup's retention has deleted"
             );
             effects.push((text, json!({ "broker": broker.0, "offline": true })));
         }
         effects
     }
+}
+
+/// Returns the brokers that would not learn of a take-over. The controller fences a broker that is frozen or cut off only
+/// when its session ends, so each gets a request that it must forward to the controller, and that changes nothing.
+async fn silent_brokers(admin: &Admin, brokers: &[BrokerId]) -> SortedSet<BrokerId> {
+    let ask = async |broker: &BrokerId| {
+        let nothing = SortedMap::from([(ConfigResource::Broker(Some(*broker)), AlterConfigOps::new())]);
+        let results = time::timeout(ANSWER_TIMEOUT, Box::pin(admin.incremental_alter_configs(&nothing, true))).await;
+        // A denial is an answer too: the plan needs no permission to alter configs.
+        let has_answered = matches!(results, Ok(Ok(results))
+            if !results.values().any(|result| result.as_ref().is_err_and(ClientError::is_retriable)));
+        (!has_answered).then_some(*broker)
+    };
+    join_all(brokers.iter().map(ask)).await.into_iter().flatten().collect()
+}
+
+fn broker_list(brokers: &SortedSet<BrokerId>) -> String {
+    Vec::from_iter(brokers.iter().map(|broker| format!("broker {broker}"))).join(" and ")
 }
 
 fn describe_effect(report: &RestoreReport, is_executed: bool) -> Option<String> {
@@ -247,7 +285,7 @@ mod tests {
 
     #[test]
     fn take_over_needs_all_brokers_and_with_force_only_leaders() {
-        let mut survey = TierSurvey { reports: TierReports::new(), unknown: Vec::new(), absent: SortedSet::new() };
+        let mut survey = TierSurvey { reports: TierReports::new(), unknown: Vec::new(), hosts: SortedSet::new(), absent: SortedSet::new() };
         assert!(survey.check_brokers(false).is_ok());
 
         survey.absent.extend([BrokerId(2), BrokerId(4)]);

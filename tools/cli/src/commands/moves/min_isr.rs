@@ -3,40 +3,29 @@
 //! A leader caps the setting at the number of replicas, which includes new ones that are not in sync yet. A topic that
 //! inherits a value above its replication factor therefore gets that factor as its own value until the copy has ended.
 //! That is what `acks=all` has guaranteed so far. A value that the user has set on the topic never changes.
+//! If the command is interrupted, the next one that covers the topic deletes that value.
 
 use crate::{
     logging::announce,
     output::{CliError, counted},
 };
-use administration::placement::{PartitionMove, PlacementSurvey};
+use administration::placement::{MinIsr, PartitionMove, PlacementGoal, PlacementSurvey};
 use client::{
     Admin, ClientError, ErrorCode,
-    admin::{AlterConfigOp, AlterConfigOps, ConfigEntry, ConfigResource},
+    admin::{AlterConfigOp, AlterConfigOps, ConfigResource},
 };
-use collections::SortedMap;
-use metadata::config::{ConfigSource, topic_keys};
+use collections::{SortedMap, SortedSet};
 
-const KEY: &str = topic_keys::MIN_INSYNC_REPLICAS.name();
-/// The number of topics in one DescribeConfigs request.
-const TOPICS_PER_REQUEST: usize = 500;
+const KEY: &str = MinIsr::KEY;
 
 /// The values that some topics have during a copy, by topic name.
-#[derive(Default)]
 pub struct TemporaryMinIsr(SortedMap<String, usize>);
 
 impl TemporaryMinIsr {
-    /// Sets the values. Says first how to delete them, in case the command is killed.
-    pub async fn set(&self, admin: &Admin) -> Result<(), ClientError> {
-        for (topic, count) in &self.0 {
-            let message = format!(
-                "setting {KEY}={count} on topic {topic} during the copy, so that writes continue; if this command is \
-                 killed, undo that with {}",
-                delete_command(topic)
-            );
-            announce(tracing::Level::INFO, &message);
-            alter(admin, topic, AlterConfigOp::Set(count.to_string())).await?;
-        }
-        Ok(())
+    /// Returns the values that earlier runs have left on these topics.
+    pub async fn find(admin: &Admin, topics: SortedSet<String>) -> Result<Self, ClientError> {
+        let settings = MinIsr::describe(admin, topics).await?.into_iter();
+        Ok(Self(settings.filter_map(|(topic, setting)| Some((topic, setting.ok()??.temporary?))).collect()))
     }
 
     /// Deletes the values, except where a reassignment continues. It is safe to repeat.
@@ -45,13 +34,13 @@ impl TemporaryMinIsr {
             return Ok(());
         }
         let running = admin.list_partition_reassignments().await?;
-        let topics: Vec<String> = self.0.keys().cloned().collect();
-        for topic in topics {
+        for (topic, count) in self.0.clone() {
             if !running.keys().any(|tp| *tp.topic == *topic) {
-                // An operator may have set another value meanwhile. A broker's metadata may still show none.
-                let current = describe(admin, &topic).await?.as_ref().and_then(read);
-                if current.is_none_or(|(value, is_inherited)| is_inherited || value == self.0[&topic]) {
+                // An operator may have set another value meanwhile. Apache Kafka does not return the leading zero.
+                let own = describe(admin, &topic).await?.and_then(|setting| setting.own);
+                if own.is_none_or(|own| own == count) {
                     alter(admin, &topic, AlterConfigOp::Delete).await?;
+                    announce(tracing::Level::INFO, &format!("topic {topic} has the brokers' {KEY} again"));
                 }
                 self.0.remove(&topic);
             }
@@ -59,11 +48,23 @@ impl TemporaryMinIsr {
         Ok(())
     }
 
+    /// Sets the values.
+    pub async fn set(&self, admin: &Admin) -> Result<(), ClientError> {
+        for (topic, count) in &self.0 {
+            let message = format!("setting {KEY}={count} on topic {topic} during the copy, so that writes continue");
+            announce(tracing::Level::INFO, &message);
+            alter(admin, topic, AlterConfigOp::Set(MinIsr::temporary_text(*count))).await?;
+        }
+        Ok(())
+    }
+
     /// Warns of each value that has not been deleted.
     pub fn warn(&self) {
         for (topic, count) in &self.0 {
-            let command = delete_command(topic);
-            let message = format!("topic {topic} may still have {KEY}={count}: after the copy, run {command}");
+            let message = format!(
+                "topic {topic} may still have {KEY}={count}: run this command again, or after the copy {}",
+                delete_command(topic)
+            );
             announce(tracing::Level::WARN, &message);
         }
     }
@@ -80,21 +81,14 @@ async fn alter(admin: &Admin, topic: &str, change: AlterConfigOp) -> Result<(), 
     errors.find(|error| error.code() != Some(ErrorCode::UnknownTopicOrPartition)).map_or(Ok(()), Err)
 }
 
-async fn describe(admin: &Admin, topic: &str) -> Result<Option<ConfigEntry>, ClientError> {
-    let described = admin.describe_configs(&[ConfigResource::Topic(topic.to_owned())]).await?.pop();
-    Ok(described.and_then(|it| it.entries.ok()?.remove(KEY)))
+async fn describe(admin: &Admin, topic: &str) -> Result<Option<MinIsr>, ClientError> {
+    let mut settings = MinIsr::describe(admin, [topic.to_owned()]).await?;
+    Ok(settings.remove(topic).and_then(|setting| setting.ok()?))
 }
 
-/// Returns the value that applies to a topic, and whether the topic inherits it.
-fn read(entry: &ConfigEntry) -> Option<(usize, bool)> {
-    Some((entry.value.as_ref()?.parse().ok()?, entry.source != ConfigSource::DynamicTopic.code()))
-}
-
-/// Warns if a topic's own value is below that of the brokers and below `factor`, as an interrupted run leaves it.
+/// Warns if the user's value on a topic is below that of the brokers and below `factor`.
 pub async fn warn_if_lowered(admin: &Admin, topic: &str, factor: usize) -> Result<(), ClientError> {
-    let Some(entry) = describe(admin, topic).await? else { return Ok(()) };
-    let inherited = entry.synonyms.get(1).and_then(|it| it.value.as_ref()?.parse::<usize>().ok());
-    if let (Some((own, false)), Some(inherited)) = (read(&entry), inherited)
+    if let Some(MinIsr { own: Some(own), inherited, .. }) = describe(admin, topic).await?
         && own < inherited.min(factor)
     {
         let command = delete_command(topic);
@@ -106,52 +100,55 @@ pub async fn warn_if_lowered(admin: &Admin, topic: &str, factor: usize) -> Resul
 }
 
 /// Refuses a plan that weakens what `acks=all` guarantees, or that interrupts such writes without permission. A dry
-/// run only warns, so that it still shows its plan. Returns the values that the plan needs.
+/// run only warns, so that it still shows its plan. Returns the values that the plan needs, and those that an earlier run
+/// has left on the topics of the goal.
 pub async fn check(
     admin: &Admin,
     survey: &PlacementSurvey,
+    goal: &PlacementGoal,
     moves: &[PartitionMove],
     may_interrupt: bool,
     is_dry_run: bool,
 ) -> Result<TemporaryMinIsr, CliError> {
-    let mut topics: SortedMap<ConfigResource, Vec<&PartitionMove>> = SortedMap::new();
+    let mut moves_by_topic: SortedMap<&str, Vec<&PartitionMove>> = SortedMap::new();
     for change in moves {
-        topics.entry(ConfigResource::Topic(change.tp.topic.to_string())).or_default().push(change);
+        moves_by_topic.entry(&change.tp.topic).or_default().push(change);
     }
     let mut most_replicas: SortedMap<&str, usize> = SortedMap::new();
     for (tp, (_, described)) in &survey.partitions {
         let most = most_replicas.entry(&tp.topic).or_default();
         *most = described.replicas.len().max(*most);
     }
-    let mut temporary = TemporaryMinIsr::default();
-    for chunk in Vec::from_iter(topics.keys().cloned()).chunks(TOPICS_PER_REQUEST) {
-        for described in admin.describe_configs(chunk).await? {
-            let Some(moves) = topics.get(&described.resource) else { continue };
-            let topic: &str = &moves[0].tp.topic;
-            let unknown = format!("cannot read {KEY} of topic {topic}");
-            let setting = match described.entries {
-                Ok(entries) => entries.get(KEY).and_then(read).ok_or(unknown),
-                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
-                Err(error) => Err(format!("{unknown}: {error}")),
-            };
-            let verdict = setting.and_then(|(min_isr, is_inherited)| {
-                // Any lower value would weaken the partition with the most replicas.
-                let lowest = most_replicas.get(topic).copied().unwrap_or(min_isr);
-                let interrupts = |count: usize| moves.iter().any(|change| change.interrupts_writes(count));
-                let lowers = is_inherited && !may_interrupt && interrupts(min_isr) && !interrupts(lowest);
-                if lowers {
-                    temporary.0.insert(topic.to_owned(), lowest);
-                }
-                judge(moves, min_isr, may_interrupt || lowers)
-            });
-            match verdict {
-                Err(refusal) if !is_dry_run => return Err(CliError::new(refusal)),
-                Err(warning) | Ok(Some(warning)) => announce(tracing::Level::WARN, &warning),
-                Ok(None) => {}
+    let covered = survey.partitions.keys().filter(|tp| goal.covers(tp));
+    let topics = SortedSet::from_iter(covered.map(|tp| tp.topic.to_string()));
+
+    let mut temporary = SortedMap::new();
+    for (topic, setting) in MinIsr::describe(admin, topics).await? {
+        if let Ok(Some(MinIsr { temporary: Some(count), .. })) = setting {
+            temporary.insert(topic.clone(), count);
+        }
+        let Some(moves) = moves_by_topic.get(topic.as_str()) else { continue };
+
+        let unknown = format!("cannot read {KEY} of topic {topic}");
+        let setting = setting.map_err(|error| format!("{unknown}: {error}")).and_then(|setting| setting.ok_or(unknown));
+        let verdict = setting.and_then(|setting| {
+            let min_isr = setting.lasting();
+            // Any lower value would weaken the partition with the most replicas.
+            let lowest = setting.temporary.or(most_replicas.get(topic.as_str()).copied()).unwrap_or(min_isr);
+            let interrupts = |count: usize| moves.iter().any(|change| change.interrupts_writes(count));
+            let lowers = setting.own.is_none() && !may_interrupt && interrupts(min_isr) && !interrupts(lowest);
+            if lowers {
+                temporary.insert(topic.clone(), lowest);
             }
+            judge(moves, min_isr, may_interrupt || lowers)
+        });
+        match verdict {
+            Err(refusal) if !is_dry_run => return Err(CliError::new(refusal)),
+            Err(warning) | Ok(Some(warning)) => announce(tracing::Level::WARN, &warning),
+            Ok(None) => {}
         }
     }
-    Ok(temporary)
+    Ok(TemporaryMinIsr(temporary))
 }
 
 /// Returns why the moves of one topic must not start, or else a warning about them, if any.
