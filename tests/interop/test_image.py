@@ -178,9 +178,11 @@ def test_image_names_directory_that_is_lost_or_not_writable(start):
     assert re.search(r"Permission denied .*/data/meta.properties.*the user 1000", denied.log.read_text())
 
 
-def test_image_warns_when_data_is_on_anonymous_volume(start):
+def test_image_refuses_volume_above_its_own(start):
     """The volume that the image declares hides this part of the user's."""
-    start({"volumes": ["data:/var/lib/kafka"]}).wait_for_log("/var/lib/kafka/data is not on a volume")
+    refused = start({"volumes": ["data:/var/lib/kafka"]})
+    assert refused.process.wait(60) == 1
+    assert "mount yours at /var/lib/kafka/data" in refused.log.read_text()
 
 
 def test_image_prefers_its_volume_to_one_for_all_of_tmp(start, work):

@@ -169,11 +169,38 @@ pub fn warn(config: &NodeConfig) {
     }
 }
 
+/// Returns the user's volume above a directory, if the image's anonymous volume hides that part of it.
+fn hidden_volume(directory: &Path, mounts: &str) -> Option<PathBuf> {
+    if !directory.starts_with(DATA_VOLUME) || volume_of(directory, mounts).is_some() {
+        return None;
+    }
+    volume_of(Path::new(DATA_VOLUME).parent()?, mounts)
+}
+
+/// Fails if a new node would keep its data beside the volume that the user has mounted for it. A node that has data starts.
+fn check_volumes(config: &NodeConfig) -> Result<(), CliError> {
+    let mounts = mounts();
+    for directory in config.directories() {
+        if let Some(volume) = hidden_volume(&directory, &mounts)
+            && !directory.join("meta.properties").exists()
+        {
+            return Err(CliError::new(format!(
+                "the records would be lost with the container, because the image's own volume hides {DATA_VOLUME} in \
+                 your volume at {}: mount yours at {DATA_VOLUME}",
+                volume.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Formats the unformatted directories for the cluster id of a variable. Without one, it takes the id of a formatted
 /// directory (Bitnami's `kafka_kraft_storage_initialize`), or else the default of Kafka's image.
 ///
 /// A broker that `has_zookeeper` gets a random id instead, as it would from ZooKeeper, so two of them never share one.
 pub async fn format(node: &Node, has_zookeeper: bool) -> Result<(), CliError> {
+    check_volumes(node.config())?;
+
     let variable = |name: &&str| std::env::var(name).ok().filter(|value| !value.is_empty() && !has_zookeeper);
     let default = if has_zookeeper { node::random_cluster_id() } else { environment::CLUSTER_ID.to_owned() };
     let given = environment::CLUSTER_ID_VARIABLES.iter().find_map(variable);
@@ -237,6 +264,17 @@ mod tests {
         for directory in ["/my data/ram/logs", "/my data/anonymous", "/scratch", "/my database", "/tmp/kafka-logs"] {
             assert_eq!(volume_of(Path::new(directory), &mounts), None, "{directory}");
         }
+    }
+
+    #[test]
+    fn volume_is_hidden_only_if_it_is_above_that_of_image() {
+        let anonymous = format!("/var/lib/docker/volumes/{}/_data", "0f".repeat(32));
+        let of_image = (anonymous.as_str(), DATA_VOLUME);
+        let hidden = |entries: &[(&str, &str)]| hidden_volume(Path::new(DATA_VOLUME), &mounts(entries));
+        assert_eq!(hidden(&[("/a", "/var/lib/kafka"), of_image]), Some("/var/lib/kafka".into()));
+        assert_eq!(hidden(&[("/a", "/var/lib/kafka"), ("/b", DATA_VOLUME)]), None);
+        assert_eq!(hidden(&[("/a", "/var/lib/kafka")]), None);
+        assert_eq!(hidden(&[("/a", "/etc/kafka"), of_image]), None);
     }
 
     #[test]
