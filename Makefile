@@ -179,7 +179,7 @@ check-lints:
 	$(CARGO) clippy --workspace --features auto-mutants --all-targets --quiet -- -D warnings
 
 check-docs:
-	RUSTDOCFLAGS="-D warnings --cfg madsim" $(CARGO) doc --workspace --features auto-mutants --no-deps --quiet
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --features auto-mutants --no-deps --quiet
 
 check-bench:
 	$(CARGO) clippy $(BENCH_BUILD) --all-targets --quiet -- -D warnings

@@ -11,11 +11,6 @@
 // This crate wraps the APIs that clippy.toml forbids in the other crates.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
-#[cfg(all(feature = "simulation", not(madsim)))]
-compile_error!(
-    "the feature `simulation` needs `--cfg madsim`: add it to `rustflags` in .cargo/config.toml, or to RUSTFLAGS if that is set"
-);
-
 /// Matches on an enum with `Real` and `Simulated` variants. The second arm is compiled only with the simulator.
 macro_rules! either {
     ($value:expr, $kind:ident, $real:pat => $on_real:expr, $simulated:pat => $on_simulated:expr $(,)?) => {

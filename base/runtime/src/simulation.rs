@@ -1,9 +1,8 @@
 //! The deterministic simulator: nodes with their clocks, network and disks, all run on one thread from one seed.
 //!
-//! Each simulation runs on one OS thread. The executor, clock and network are implemented here. madsim intercepts the C
-//! library calls of third-party code (time, entropy, threads), so that their results also depend only on the seed. A
-//! thread-local holds the node and incarnation of the running code; the rest of this crate calls [`current_process`] to
-//! choose between the simulation and the operating system.
+//! Each simulation runs on one OS thread. The executor, clock and network are implemented here. A thread-local holds
+//! the node and incarnation of the running code; the rest of this crate calls [`current_process`] to choose
+//! between the simulation and the operating system.
 //!
 //! **All randomness is keyed.** There is no shared generator. Each delay, fault, wake-up latency and random number of a
 //! program is a pseudo-random function of the seed, the purpose, the entity concerned and the number of earlier draws
@@ -26,6 +25,7 @@ pub mod dns;
 mod errors;
 mod executor;
 mod hold;
+mod interception;
 pub mod net;
 mod nodes;
 pub mod objects;

@@ -28,9 +28,11 @@ fn has(packages: &SortedSet<String>, name: &str) -> bool {
 fn production_build_has_no_simulation() {
     let production = packages("--edges=no-dev");
     let development = packages("--workspace --edges=no-dev");
-    for name in ["madsim", "gregor-sim", "gregor-deployment-check", "gregor-service-testing"] {
+    for name in ["gregor-sim", "gregor-deployment-check", "gregor-service-testing"] {
         assert!(!has(&production, name) && has(&development, name), "{name}");
     }
+    assert!(!has(&production, "madsim"));
+    assert_eq!(has(&development, "madsim"), cfg!(madsim));
     let has_feature = |line: &&String| line.rsplit(' ').next().is_some_and(|features| features.contains("simulation"));
     assert_eq!(production.iter().find(has_feature), None);
 }

@@ -14,7 +14,8 @@ use std::{
 const PROGRAM: &str = "gregor-sim";
 /// The environment variable in which `gregor` passes its code version to `gregor-sim`.
 pub const CALLER_VERSION_VARIABLE: &str = "GREGOR_CALLER_CODE_VERSION";
-const REMEDY: &str = "run `make build` or `make install`, which build both programs";
+/// The profile has the overflow checks and the assertions of the development build.
+const INSTALL_ARGUMENTS: &str = "--profile simulator gregor-sim-program";
 
 /// The commands that only `gregor-sim` has.
 pub trait SimulatorCommands {
@@ -85,8 +86,9 @@ impl Program {
         let Some(simulator) = self.simulator else {
             let this = supervisor::program()?;
             return Err(CliError::usage(format!(
-                "this command needs {PROGRAM}, which is neither beside {} nor on PATH: {REMEDY}",
-                this.display()
+                "this command needs {PROGRAM}, which is neither beside {} nor on PATH: {}",
+                this.display(),
+                remedy()
             )));
         };
         Ok(simulator)
@@ -105,7 +107,10 @@ impl Program {
         // A copy of this build, or a link to one, under the simulator's name would delegate again without end.
         if std::env::var_os(CALLER_VERSION_VARIABLE).is_some() {
             let this = this.display();
-            return Err(CliError::usage(format!("{this} was started as {PROGRAM}, but has no simulator: {REMEDY}")));
+            return Err(CliError::usage(format!(
+                "{this} was started as {PROGRAM}, but has no simulator: {}",
+                remedy()
+            )));
         }
         let Some(program) = find(&this, &std::env::var_os("PATH").unwrap_or_default()) else { return Ok(()) };
         logging::flush();
@@ -122,12 +127,36 @@ impl Program {
     fn check_caller_version(&self) -> Result<(), CliError> {
         match std::env::var(CALLER_VERSION_VARIABLE) {
             Ok(caller) if self.simulator.is_some() && caller != self.code_version => Err(CliError::usage(format!(
-                "gregor has code version {caller}, but {PROGRAM} has {}: {REMEDY}, or run {PROGRAM} directly",
-                self.code_version
+                "gregor has code version {caller}, but {PROGRAM} has {}: {}, or run {PROGRAM} directly",
+                self.code_version,
+                remedy()
             ))),
             _ => Ok(()),
         }
     }
+}
+
+/// Says how to get a `gregor-sim` from the same source as this program.
+#[allow(clippy::disallowed_methods, reason = "no simulated code looks for the simulator")]
+fn remedy() -> String {
+    let record = supervisor::program().ok().and_then(|this| Some(this.parent()?.parent()?.join(".crates.toml")));
+    let record = record.and_then(|path| std::fs::read_to_string(path).ok()).unwrap_or_default();
+    match installed_source(&record) {
+        Some((url, commit)) => format!("run `cargo install --locked --git {url} --rev {commit} {INSTALL_ARGUMENTS}`"),
+        None => format!("run `cargo install --locked --git URL {INSTALL_ARGUMENTS}`, or `make install` in a clone"),
+    }
+}
+
+/// Returns the URL and the commit of `gregor` in the record that `cargo install` keeps above its programs. Leaves out a URL
+/// that may have a credential, or that a shell would not take as it is.
+fn installed_source(record: &str) -> Option<(&str, &str)> {
+    let entry = record.lines().find(|line| line.starts_with("\"gregor "))?;
+    let (source, _) = entry.split_once("(git+")?.1.split_once(")\"")?;
+    let (url, commit) = source.rsplit_once('#')?;
+    let url = url.split_once('?').map_or(url, |(url, _)| url);
+
+    let is_plain = |text: &str| text.chars().all(|symbol| symbol.is_ascii_alphanumeric() || "%+-./:_".contains(symbol));
+    (is_plain(url.trim_start_matches("ssh://git@")) && is_plain(commit)).then_some((url, commit))
 }
 
 /// Looks beside the program `this` first, where the version is most likely the same, and then on `search_path`. Skips
@@ -145,6 +174,17 @@ fn find(this: &Path, search_path: &OsStr) -> Option<PathBuf> {
 mod tests {
     use super::*;
     use std::fs;
+
+    #[test]
+    fn source_of_cargo_install_is_named_unless_it_has_a_credential() {
+        let record = |source: &str| format!("[v1]\n\"gregor 0.2.0 ({source})\" = [\"gregor\"]\n");
+        for url in ["https://example.com/team/gregor", "ssh://git@example.com/gregor.git", "file:///src/gregor"] {
+            assert_eq!(installed_source(&record(&format!("git+{url}?branch=main#0a1b"))), Some((url, "0a1b")));
+        }
+        for source in ["git+https://me:secret@example.com/gregor#0a1b", "git+file:///a;b#0a1b", "path+file:///gregor"] {
+            assert_eq!(installed_source(&record(source)), None, "{source}");
+        }
+    }
 
     #[test]
     fn simulator_is_found_beside_program_then_on_path_and_never_as_itself() {

@@ -182,7 +182,10 @@ mod tests {
     #[test]
     fn mirror_gets_own_configs_and_inherited_retention() {
         let plan = plan(MirrorPurpose::ContinuousCopy);
-        assert_eq!(plan.missing_in(&DescribedConfigs::new()), ["compression.type=lz4", "min.insync.replicas=2", "retention.ms=1000"]);
+        assert_eq!(
+            plan.missing_in(&DescribedConfigs::new()),
+            ["compression.type=lz4", "min.insync.replicas=2", "retention.ms=1000"]
+        );
         assert_eq!(plan.left_out, ["confluent.tier.enable=true"]);
         assert_eq!(plan.not_inherited, ["segment.ms=2000"]);
     }

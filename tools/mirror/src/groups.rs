@@ -436,7 +436,8 @@ mod tests {
     #[test]
     fn group_is_ahead_where_it_has_read_only_in_target() {
         let status = CopyStatus { offsets: Some(Offset(10)..Offset(20)), ..CopyStatus::default() };
-        let partitions = Partitions::from([(name("a"), PartitionProgress { source: name("a"), target: name("a"), status })]);
+        let partitions =
+            Partitions::from([(name("a"), PartitionProgress { source: name("a"), target: name("a"), status })]);
         let ahead = |offset| {
             let present = OffsetMap::from([(name("a"), commit(offset, None))]);
             GroupPlan::new(OffsetMap::new(), &present, &partitions).ahead.map(|ahead| ahead.to_string())

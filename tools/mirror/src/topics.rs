@@ -362,7 +362,9 @@ impl Mirror {
         let replicas = self.replicas_for(name, min_isr).await?;
         if replicas < min_isr {
             let replicas = counted(replicas, "replica");
-            self.note(format!("{target} has {replicas}, which is all that its min.insync.replicas={min_isr} can require"));
+            self.note(format!(
+                "{target} has {replicas}, which is all that its min.insync.replicas={min_isr} can require"
+            ));
         }
         let ConfigPlan { copied, left_out, not_inherited } = configs;
         let wanted = NewTopic { configs: copied, ..NewTopic::new(&target, source.partitions, replicas) };

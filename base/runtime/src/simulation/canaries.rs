@@ -1,8 +1,8 @@
 //! Determinism canaries: sources of nondeterminism that are injected one at a time to verify that the determinism check
 //! detects them.
 //!
-//! The simulator neutralizes some of these sources: madsim intercepts the C library's time, entropy and threads, and
-//! each run has its own process. Such canaries are *contained*, and the trace hashes must stay equal.
+//! The simulator neutralizes some of these sources: each run has its own process, and with `--cfg madsim` the C library's
+//! time and entropy are intercepted. Such canaries are *contained*, and the trace hashes must stay equal.
 
 use crate::{
     observe::{self, Digest, Event},
@@ -89,14 +89,14 @@ pub const ALL: &[Canary] = &[
     Canary {
         name: "instant",
         about: "the C library's clock",
-        contained: true,
+        contained: cfg!(madsim),
         #[allow(clippy::disallowed_methods, clippy::disallowed_types)]
         leak: || value(|| std::time::SystemTime::now().elapsed().map_or(0, |since| since.as_nanos() as u64)),
     },
     Canary {
         name: "hash-order",
         about: "the random keys of a hash map",
-        contained: true,
+        contained: cfg!(madsim),
         leak: || value(|| RandomState::new().hash_one(7)),
     },
     Canary {
@@ -111,13 +111,13 @@ pub const ALL: &[Canary] = &[
     Canary {
         name: "unbiased-select",
         about: "the random branch order of tokio's select",
-        contained: true,
+        contained: cfg!(madsim),
         leak: || Box::pin(select_order()),
     },
     Canary {
         name: "watch",
         about: "the wake-up order of tokio's watch channel",
-        contained: true,
+        contained: cfg!(madsim),
         leak: || Box::pin(watch_wake_order()),
     },
     Canary {
@@ -132,9 +132,10 @@ fn value(sample: fn() -> u64) -> Leak {
     Box::pin(async move { sample() })
 }
 
+/// madsim refuses to start the thread. Without madsim, the time at which the host has scheduled it leaks.
 #[allow(clippy::disallowed_methods)]
 fn spawn_thread() -> u64 {
-    std::thread::spawn(|| 7).join().unwrap_or(0)
+    std::thread::spawn(|| crate::time::now().as_nanos()).join().unwrap_or(0)
 }
 
 async fn select_order() -> u64 {

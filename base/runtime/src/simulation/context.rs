@@ -4,6 +4,7 @@
 use super::{
     dns::HostDns,
     executor::Executor,
+    interception::SystemClock,
     net::{Network, NetworkEffects},
     nodes::SimNode,
     trace::Trace,
@@ -68,9 +69,7 @@ pub(super) struct Simulation {
     pub(super) now: Cell<u64>,
     /// The virtual time after which the run fails.
     pub(super) time_limit: u64,
-    /// The virtual time to which the C library's clock was last advanced.
-    pub(super) system_now: Cell<u64>,
-    pub(super) system_clock: madsim::time::TimeHandle,
+    pub(super) system_clock: SystemClock,
     /// The wall clock time at the start of the run, in milliseconds, before any node's offset.
     pub(super) wall_base: i64,
     pub(super) current: Cell<CurrentTask>,
@@ -111,10 +110,8 @@ impl Simulation {
             run_id,
             now: Cell::new(0),
             time_limit: options.time_limit.map_or(u64::MAX, super::clock::nanos),
-            system_now: Cell::new(0),
-            system_clock: madsim::time::TimeHandle::current(),
-            // This runs inside madsim's context but outside any node, so the date derives from the seed.
-            wall_base: options.start_date_ms.unwrap_or_else(crate::time::wall_now),
+            system_clock: SystemClock::current(),
+            wall_base: options.start_date_ms.unwrap_or_else(|| super::random::start_date_ms(seed)),
             current: Cell::default(),
             nodes: RefCell::default(),
             executor: RefCell::default(),

@@ -302,7 +302,7 @@ impl Simulation {
         self.current.set(CurrentTask { task: task.key, draws: task.draws });
         drop(executor);
         self.progress.node.store(u64::from(process.node.0), Ordering::Relaxed);
-        self.advance_system_clock();
+        self.system_clock.advance_to(self.now.get());
 
         let entered = enter(process);
         // Leaks the future if it panics: a second panic in a destructor would abort the process without a report.
@@ -342,15 +342,6 @@ impl Simulation {
         let mut executor = self.executor.borrow_mut();
         if let Some(Task { process, body: Some((future, _)), .. }) = executor.remove(id) {
             executor.abandoned.push((process, future));
-        }
-    }
-
-    /// Advances the C library's clock to the virtual time, for third-party code.
-    fn advance_system_clock(&self) {
-        let now = self.now.get();
-        let behind = now - self.system_now.replace(now);
-        if behind > 0 {
-            self.system_clock.advance(std::time::Duration::from_nanos(behind));
         }
     }
 }

@@ -42,6 +42,14 @@ pub fn chance(draw: u64, per_thousand: u64) -> bool {
     between(draw, 0, 999) < per_thousand
 }
 
+/// Returns the date at which a run starts, in milliseconds since the Unix epoch. It is a whole second of the year 2022.
+pub(super) fn start_date_ms(seed: u64) -> i64 {
+    const FIRST_SECOND: u64 = 1_640_995_200;
+    const SECONDS: u64 = 365 * 24 * 60 * 60;
+    let second = between(prf(seed, &[name_hash("start-date")]), FIRST_SECOND, FIRST_SECOND + SECONDS - 1);
+    second as i64 * 1_000
+}
+
 /// Returns the next number in the current task's random sequence.
 pub(crate) fn program_draw(process: ProcessId) -> u64 {
     const PROGRAM: u64 = name_hash("program");

@@ -219,10 +219,7 @@ fn run_on_this_thread(
     progress: Arc<RunProgress>,
     factory: ScenarioFactory,
 ) -> SimOutcome<AnyOutput> {
-    // madsim's executor runs a single task that never yields: this crate's executor. madsim only provides the context
-    // in which the C library's clock, entropy and threads depend on the seed.
-    let executor = madsim::runtime::Runtime::with_seed_and_config(seed, madsim::Config::default());
-    executor.block_on(async move { in_context(seed, &options, progress, factory) })
+    super::interception::intercept(seed, || in_context(seed, &options, progress, factory))
 }
 
 /// Connects the `instrumentation` crate to the simulation on the calling thread.

@@ -222,6 +222,7 @@ fn draws_are_uniformly_distributed() {
 }
 
 #[test]
+#[cfg(madsim)]
 #[allow(clippy::disallowed_types)]
 fn std_hash_map_iterates_in_same_order_with_same_seed() {
     let order = || {

@@ -284,6 +284,7 @@ fn lock_panics_instead_of_hanging_when_held_across_await() {
 }
 
 #[test]
+#[cfg(madsim)]
 #[allow(clippy::disallowed_methods)]
 fn os_thread_spawn_fails_run() {
     let outcome = simulation::run(1, SimOptions::default(), || async { drop(std::thread::spawn(|| ())) });

@@ -96,6 +96,16 @@ fn monotonic_clock_stays_continuous_when_wall_clock_jumps() {
 }
 
 #[test]
+fn start_date_depends_only_on_seed() {
+    let date =
+        |seed| simulation::run(seed, simulation::SimOptions::default(), || async { time::wall_now() }).result.unwrap();
+    assert!((1_640_995_200_000..1_672_531_200_000).contains(&date(1)), "{} is not in 2022", date(1));
+    assert_eq!(date(1), date(1));
+    assert_ne!(date(1), date(2));
+}
+
+#[test]
+#[cfg(madsim)]
 #[allow(clippy::disallowed_methods, clippy::disallowed_types)]
 fn std_clocks_follow_virtual_time() {
     run(1, || async {

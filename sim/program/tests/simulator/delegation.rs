@@ -57,7 +57,9 @@ fn simulator_rejects_caller_with_other_code_version() {
     }
     let (code, _, error) = list("0");
     assert!(
-        code == Some(2) && error.contains("gregor has code version 0") && error.contains("`make build`"),
+        code == Some(2)
+            && error.contains("gregor has code version 0")
+            && error.contains("--profile simulator gregor-sim-program`"),
         "{error}"
     );
 }

@@ -88,7 +88,10 @@ fn commands_say_what_to_run_when_simulator_is_missing() {
         let out = run(arguments);
         let error = text(&out.stderr);
         assert_eq!(out.status.code(), Some(2), "{arguments}: {error}");
-        assert!(error.lines().count() == 1 && error.contains("`make build`"), "{arguments}: {error}");
+        assert!(
+            error.lines().count() == 1 && error.contains("--profile simulator gregor-sim-program`"),
+            "{arguments}: {error}"
+        );
     }
 
     let completion = run("completion bash");

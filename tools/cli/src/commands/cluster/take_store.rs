@@ -10,8 +10,8 @@ use crate::{
     session::{Dependency, Session},
 };
 use administration::health::tiering::{self, TierReports};
-use client::{ClientError, PartitionName};
 use client::admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigResource};
+use client::{ClientError, PartitionName};
 use collections::{SortedMap, SortedSet};
 use futures_util::future::join_all;
 use metadata::config::{store_id, topic_keys};
@@ -285,7 +285,12 @@ mod tests {
 
     #[test]
     fn take_over_needs_all_brokers_and_with_force_only_leaders() {
-        let mut survey = TierSurvey { reports: TierReports::new(), unknown: Vec::new(), hosts: SortedSet::new(), absent: SortedSet::new() };
+        let mut survey = TierSurvey {
+            reports: TierReports::new(),
+            unknown: Vec::new(),
+            hosts: SortedSet::new(),
+            absent: SortedSet::new(),
+        };
         assert!(survey.check_brokers(false).is_ok());
 
         survey.absent.extend([BrokerId(2), BrokerId(4)]);
