@@ -39,7 +39,7 @@ IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 .DEFAULT_GOAL := help
 .PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
 	test-sim-clusters test-crates test-examples test-slow check check-format check-lints dist-image packages draft-release check-packages check-workflows \
-	check-production check-chart check-docs check-alerts deny scenarios sweep score mutants interop conformance calibrate upgrade-test deb \
+	check-production check-scripts check-installed check-chart check-docs check-alerts deny scenarios sweep score mutants interop conformance calibrate upgrade-test deb \
 	interop-searches book testkit bench bench-partitions bench-growth bench-cold-reads soak check-bench fmt fix bless verify clean
 
 # A line that starts with `##@` is a heading, and the text after `##` describes a target.
@@ -153,6 +153,17 @@ sweep: $(if $(OPTIMISED),simulator,build) ## Search for bugs with random scenari
 mutants: build ## Show which invariant catches each deliberate bug, and after how many seeds
 	$(GREGOR) sim selftest mutants $(ARGS)
 
+# `cargo install` has no `--cfg madsim`, and a failure in CI must replay with it too. Any RUSTFLAGS replace that flag.
+HASHED_SWEEP = sim selftest sweep --seeds 50 --hashes $(ARGS)
+check-installed: build ## Check that seeds give the same runs after `cargo install` as in the development build; ARGS='--first-seed 51'
+	RUSTFLAGS= $(CARGO) install --locked --path sim/program --profile simulator --root target/installed \
+		--target-dir target/installed/build
+	target/installed/bin/gregor-sim sim selftest mutants canaries
+	$(GREGOR)-sim $(HASHED_SWEEP) >target/installed/development.txt
+	target/installed/bin/gregor-sim $(HASHED_SWEEP) >target/installed/installed.txt
+	cd target/installed && grep -E '  [0-9a-f]{32}$$' development.txt | sort >hashes.txt && test -s hashes.txt
+	cd target/installed && grep -E '  [0-9a-f]{32}$$' installed.txt | sort | diff hashes.txt -
+
 score: ## Count the held-out mutants that the search catches in 20 CPU minutes, and require 60%; ARGS='tuning --cpu 5m'
 	sim/with-mutants $(CARGO) test $(DEVELOPMENT) --features auto-mutants --test mutate --quiet
 	sim/with-mutants $(CARGO) build $(DEVELOPMENT) --features auto-mutants --bin gregor-sim
@@ -160,7 +171,7 @@ score: ## Count the held-out mutants that the search catches in 20 CPU minutes, 
 
 ##@ Checks and upkeep
 
-check: check-format check-chart check-production check-lints check-docs check-bench ## Check formatting, the production build, lints and docs
+check: check-format check-scripts check-chart check-production check-lints check-docs check-bench ## Check formatting, the production build, lints and docs
 
 check-format:
 	$(CARGO) fmt --all --check
@@ -177,6 +188,9 @@ check-production:
 
 check-lints:
 	$(CARGO) clippy --workspace --features auto-mutants --all-targets --quiet -- -D warnings
+
+check-scripts: ## Lint the Python, shell, Go and JavaScript that was added after 0.2.0; needs shellcheck
+	.ci/lint
 
 check-docs:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --features auto-mutants --no-deps --quiet

@@ -31,7 +31,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [scenarios, mutants, score]
+        target: [scenarios, mutants, score, check-installed]
     steps:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2

@@ -24,6 +24,7 @@ mod lengths;
 mod links;
 mod modules;
 mod quoted_paths;
+mod released_reference;
 mod skipped_tests;
 mod style;
 mod verdicts;
