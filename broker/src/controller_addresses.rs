@@ -8,13 +8,13 @@
 
 use crate::failure::METADATA_CHECKPOINT;
 use collections::SortedMap;
+use protocol::address::{host_and_port, is_loopback};
 use protocol::{
     ids::{BrokerId, TermId},
     internal::quorum_id,
     messages::{DescribeClusterRequest, DescribeClusterResponse},
 };
 use runtime::{mutant, sync::watch, time};
-use socket_server::address::{host_and_port, is_loopback};
 use std::sync::{
     OnceLock,
     atomic::{AtomicBool, AtomicU64, Ordering},

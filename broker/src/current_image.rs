@@ -77,6 +77,11 @@ impl CurrentImage {
         self.image.lock().is_active(broker_id)
     }
 
+    /// Returns [`Image::are_on_one_machine`] for the brokers.
+    pub fn are_on_one_machine(&self, brokers: impl IntoIterator<Item = BrokerId>) -> bool {
+        self.image.lock().are_on_one_machine(brokers)
+    }
+
     /// Returns whether the partition exists, and [`Image::is_online`] is false for its replica on the broker.
     pub fn has_offline_replica(&self, tp: TopicPartition, broker_id: BrokerId) -> bool {
         let image = self.image.lock();

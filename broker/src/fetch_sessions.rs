@@ -31,7 +31,7 @@ const EVICTION_MS: u64 = 120_000;
 /// exhausts memory.
 const BYTES_MAX: usize = 128 << 20;
 /// The memory of a cached partition without its topic's name: its entries in two maps, whose nodes may be half empty.
-const PARTITION_BYTES: usize = 304;
+const PARTITION_BYTES: usize = 336;
 /// The idle time after which a session is removed even if the cache has room. Its connection has been closed by then,
 /// with the default `connections.max.idle.ms`. Kafka keeps it until it needs the slot.
 const EXPIRY_MS: u64 = 600_000;
@@ -87,6 +87,8 @@ pub struct PartitionFetchParams {
     pub partition_max_bytes: i32,
     /// The follower's high watermark; `i64::MAX` if not provided (KIP-1166).
     pub high_watermark: i64,
+    /// The offset below which the follower's log is durable, if provided.
+    pub synced_offset: Option<Offset>,
 }
 
 /// The part of a partition's response that a session tracks to decide whether an incremental response can omit the
@@ -99,7 +101,8 @@ pub struct LastSent {
     pub log_start_offset: Offset,
     /// The start of the offloaded records that a follower was told of.
     pub offloaded_start: Option<Offset>,
-    /// Whether the response carries more than these offsets: records, a diverging epoch, or a preferred read replica.
+    /// Whether the response carries more than these offsets: records, a diverging epoch, a preferred read replica or a
+    /// request to sync.
     pub has_more: bool,
 }
 

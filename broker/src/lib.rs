@@ -666,6 +666,11 @@ fn registration(
     if partitions.ignores_case() {
         features.insert(protocol::topic_name::IGNORES_CASE_FEATURE.to_owned(), FeatureRange { min: 0, max: 1 });
     }
+    if config.properties.value(broker_keys::GREGOR_SINGLE_MACHINE_SYNC_ENABLE) {
+        let configured = config.properties.value(broker_keys::GREGOR_MACHINE_ID).filter(|id| !id.is_empty());
+        let machine_id = configured.or_else(runtime::process::boot_id);
+        features.extend([metadata::image::machine_feature(machine_id.as_deref())]);
+    }
 
     RegistrationInfo {
         node_id: config.node_id,

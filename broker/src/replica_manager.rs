@@ -572,6 +572,8 @@ fn update_of(state: &PartitionImage) -> PartitionUpdate<'_> {
         leader_epoch: state.leader_epoch,
         partition_epoch: state.partition_epoch,
         replicas: &state.replicas,
+        adding_replicas: &state.adding_replicas,
+        removing_replicas: &state.removing_replicas,
         isr: &state.isr,
     }
 }

@@ -18,11 +18,11 @@ mod server;
 
 pub use config::ControllerConfig;
 pub use metadata::event;
+pub use protocol::address;
 pub use raft::{
     DynamicQuorumConfig, IDENTITY_FILE, Leadership, LogOpenError, MemberEndpoint, QuorumOptions, RaftStartError,
     describe_raft_request, describe_raft_response, raft_snapshot_end, replay_raft_frame,
 };
-pub use socket_server::address;
 
 use control::{ControllerState, ControllerStateConfig};
 use futures_util::future::BoxFuture;

@@ -92,6 +92,15 @@ struct Host {
     exit_error: Arc<OnceLock<NodeError>>,
 }
 
+impl Host {
+    fn lose_unsynced_data(&self) {
+        self.metadata_disk.power_loss();
+        for disk in &self.log_disks {
+            disk.power_loss();
+        }
+    }
+}
+
 /// The hosts, clients, network links and disks of one simulated run, and the faults that currently affect them.
 #[derive(Default)]
 pub struct SimCluster {
@@ -324,10 +333,7 @@ impl SimCluster {
             observe::emit(|| ClusterEvent::Crashed { broker: id, power });
         }
         if power {
-            host.metadata_disk.power_loss();
-            for disk in &host.log_disks {
-                disk.power_loss();
-            }
+            host.lose_unsynced_data();
         }
 
         let has_hung = self.disks.end_process(id);
@@ -335,6 +341,14 @@ impl SimCluster {
             self.report_unfinished_shutdown(id);
         }
         true
+    }
+
+    /// Takes the power from a node that is down, whose killed process may have left unsynced records.
+    pub fn lose_power_while_down(&mut self, id: i32) {
+        if self.ledger().nodes.has_unsynced(BrokerId(id)) {
+            observe::emit(|| ClusterEvent::Crashed { broker: id, power: true });
+            self.hosts[&id].lose_unsynced_data();
+        }
     }
 
     /// Requests a graceful shutdown. Returns `false` if the process was already down or stopping.

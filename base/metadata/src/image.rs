@@ -9,6 +9,7 @@ mod brokers;
 mod configs;
 mod features;
 mod history;
+mod machines;
 mod producer_ids;
 mod security;
 mod snapshot;
@@ -22,6 +23,7 @@ pub use features::{
     SHARE_VERSION_MAX, UnsupportedMetadataVersion, reported_features, supported_features, supported_metadata_versions,
 };
 pub use history::MetadataHistory;
+pub use machines::machine_feature;
 pub use producer_ids::ProducerIdsImage;
 pub use security::{SecurityImage, StoredCredential};
 pub use snapshot::SnapshotError;

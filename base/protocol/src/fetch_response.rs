@@ -78,6 +78,8 @@ pub struct FetchedPartition<S> {
     pub compaction: Option<CompactionState>,
     /// For a follower, the start of a log whose first records are offloaded (specific to gregor, version 12 and later).
     pub offloaded_start: Option<LogStart>,
+    /// The leader's log end offset, if the follower is to sync its log (specific to gregor, version 12 and later).
+    pub sync_request: Option<Offset>,
     /// The record data, in order. Empty slices are allowed.
     pub records: Vec<S>,
 }
@@ -119,6 +121,7 @@ impl<S> FetchedPartition<S> {
             preferred_read_replica: BrokerId::NONE,
             compaction: None,
             offloaded_start: None,
+            sync_request: None,
             records: Vec::new(),
         }
     }
@@ -254,8 +257,9 @@ impl<S> Writer<S> {
         }
         self.records(partition.records, len);
         if self.flexible {
-            let FetchedPartition { diverging_epoch, current_leader, compaction, offloaded_start, .. } = partition;
-            self.partition_tags(diverging_epoch, current_leader, compaction, offloaded_start);
+            let FetchedPartition { diverging_epoch, current_leader, compaction, offloaded_start, sync_request, .. } =
+                partition;
+            self.partition_tags(diverging_epoch, current_leader, compaction, offloaded_start, sync_request);
         }
     }
 
@@ -280,8 +284,15 @@ impl<S> Writer<S> {
         leader: Option<(BrokerId, LeaderEpoch)>,
         compaction: Option<CompactionState>,
         offloaded_start: Option<LogStart>,
+        sync_request: Option<Offset>,
     ) {
-        let are_present = [diverging.is_some(), leader.is_some(), compaction.is_some(), offloaded_start.is_some()];
+        let are_present = [
+            diverging.is_some(),
+            leader.is_some(),
+            compaction.is_some(),
+            offloaded_start.is_some(),
+            sync_request.is_some(),
+        ];
         varint::put_unsigned(&mut self.out, are_present.into_iter().map(u32::from).sum());
         if let Some(diverging) = diverging {
             self.tagged(0, |writer| {
@@ -298,6 +309,9 @@ impl<S> Writer<S> {
         }
         if let Some(start) = offloaded_start {
             self.tagged(LogStart::TAG.unsigned_abs(), |writer| writer.out.put_slice(&start.encode()));
+        }
+        if let Some(leader_end) = sync_request {
+            self.tagged(crate::internal::SYNC_REQUEST_TAG.unsigned_abs(), |writer| writer.out.put_i64(leader_end.0));
         }
     }
 

@@ -15,6 +15,7 @@ mod committed_isr;
 mod compaction_state;
 mod directory_fault;
 mod envelope;
+mod follower_sync;
 mod leader_term;
 mod log_extent;
 mod log_start;
@@ -35,6 +36,8 @@ pub use envelope::{
     denies_super_user, deny_super_user, envelope_offset, envelope_throttle_time, require_acls, requires_acls,
     with_envelope_offset, with_envelope_throttle_time,
 };
+pub(crate) use follower_sync::SYNC_REQUEST_TAG;
+pub use follower_sync::{sync_request, synced_offset, with_synced_offset};
 pub use leader_term::{leader_term, quorum_id, with_leader_term, with_quorum_id};
 pub use log_extent::{EPOCHS_MAX, LogExtent};
 pub use log_start::LogStart;

@@ -3,6 +3,7 @@
 //! All functions in this crate are pure. It uses no clock, I/O or tasks, and depends on no other gregor crate.
 
 pub mod acl;
+pub mod address;
 pub mod api;
 pub mod compression;
 pub mod coordinator;

@@ -167,6 +167,7 @@ fn fetched_partition(data: PartitionData, version: i16) -> FetchedPartition<Byte
             .map(|aborted| aborted.into_iter().map(|one| (one.producer_id.into(), Offset(one.first_offset))).collect()),
         compaction: None,
         offloaded_start: None,
+        sync_request: None,
         preferred_read_replica: data.preferred_read_replica.into(),
         records: vec![first, records],
     }

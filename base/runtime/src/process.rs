@@ -1,4 +1,5 @@
-//! State that exists once in each process. All simulated processes would share a `static`, and it would outlive a run.
+//! What a process has once: its machine, and its static state. All simulated processes would share a `static`, and it
+//! would outlive a run.
 
 use std::{
     any::Any,
@@ -29,4 +30,15 @@ pub fn local<T: Any + Default + Send + Sync>() -> Arc<T> {
         return crate::simulation::process_local(process);
     }
     crate::lock(&REAL).get()
+}
+
+/// Returns the boot id of the Linux kernel, which all its containers share (random(4)). Other systems and simulated
+/// processes have none.
+pub fn boot_id() -> Option<String> {
+    #[cfg(feature = "simulation")]
+    if crate::simulation::current_process().is_some() {
+        return None;
+    }
+    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    Some(id.trim().to_owned())
 }

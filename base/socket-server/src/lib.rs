@@ -4,7 +4,6 @@
 //! then gets a [`context`], which consults the [`authorizer`] and the [`quotas`]. Both kinds of node serve
 //! [`describe_acls`] and [`describe_configs`].
 
-pub mod address;
 pub mod authorizer;
 pub mod conditions;
 pub mod context;

@@ -122,6 +122,8 @@ pub enum ReplicaEvent {
         broker_epoch: BrokerEpoch,
         /// The follower's log end offset.
         fetch_offset: Offset,
+        /// The offset below which the follower has synced its log, if it reports that.
+        synced_offset: Option<Offset>,
     },
     /// The leader proposed an ISR change to the controller.
     IsrProposed {

@@ -61,6 +61,9 @@ pub enum IsrProposalReason {
     },
     /// The ISR stays the same, and the only replica has recovered from an unclean election (KIP-704).
     Recovered,
+    /// The ISR stays the same, and the target of a reassignment, which lies on one machine, has synced all committed
+    /// records.
+    TargetSynced,
 }
 
 impl IsrProposalReason {
@@ -89,6 +92,9 @@ impl IsrProposalReason {
                 text
             }
             Self::Recovered => format!("proposes the ISR {isr} again: it has recovered from an unclean election"),
+            Self::TargetSynced => {
+                format!("proposes the ISR {isr} again: the target of the reassignment has synced all committed records")
+            }
         }
     }
 }

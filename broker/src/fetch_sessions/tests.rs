@@ -19,6 +19,7 @@ fn fetch_from(fetch_offset: i64) -> PartitionFetchParams {
         log_start_offset: 0,
         partition_max_bytes: 1 << 20,
         high_watermark: i64::MAX,
+        synced_offset: None,
     }
 }
 

@@ -109,8 +109,8 @@ struct ReadResults {
     bytes: usize,
     /// The bytes that count towards `min_bytes`; a partition over its limit counts as that limit (`DelayedFetch`).
     available: usize,
-    /// Whether waiting is pointless: there is an error, a diverging epoch or a preferred read replica, or a read
-    /// reached a closed segment's end.
+    /// Whether waiting is pointless: there is an error, a diverging epoch, a preferred read replica or a request to
+    /// sync, or a read reached a closed segment's end.
     is_final: bool,
     /// Whether the high watermark is newer than the one that the follower reported.
     has_new_high_watermark: bool,
@@ -267,6 +267,7 @@ impl Fetch {
                 log_start_offset: Offset(params.log_start_offset),
                 // `i64::MAX` means that the follower sent no high watermark (KIP-1166).
                 high_watermark: (params.high_watermark != i64::MAX).then_some(Offset(params.high_watermark)),
+                synced_offset: params.synced_offset,
             }),
             None => FetchOrigin::Consumer {
                 isolation: self.isolation,
@@ -308,6 +309,7 @@ impl Fetch {
                     results.available += length(fetched).max(if partial.is_some() { limits.bytes_max } else { 0 });
                     results.is_final |= fetched.diverging.is_some()
                         || fetched.preferred_read_replica.is_some()
+                        || fetched.sync_request.is_some()
                         || partial.is_some_and(|records| records.ends_segment);
                     if let FetchOrigin::Follower(FollowerFetch { high_watermark: Some(known), .. }) = requested.reader {
                         results.has_new_high_watermark |= known < fetched.high_watermark;

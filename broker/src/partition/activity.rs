@@ -5,7 +5,7 @@
 //!
 //! | Activity | Begins with | Ends with | Appends and truncations | A follower's next fetch | Compaction |
 //! |---|---|---|---|---|---|
-//! | A flush that an append has triggered | `begin_flush` | `end_flush` | go on | waits | goes on |
+//! | A flush that a commit waits for | `begin_flush` | `end_flush` | go on | waits, unless `fetch_during_flush` | goes on |
 //! | The sync of a truncation | `begin_sync` | `end_sync` | the log rejects appends | waits | goes on |
 //! | A copy of the log | `pause_compaction` | `resume_compaction` | go on | goes on | waits |
 //! | The swap at the end of a move | `freeze` | `unfreeze` | wait | goes on | waits for that copy |
@@ -97,6 +97,7 @@ pub struct LogActivity {
     /// The log end offset after the last truncation, if that has removed no committed record.
     tail_cut_at: Option<Offset>,
     is_flushing: bool,
+    fetches_during_flush: bool,
     pending_syncs: usize,
     compaction_pauses: usize,
     is_frozen: bool,
@@ -141,7 +142,7 @@ impl LogActivity {
     /// truncated.
     #[mutant("fetch-before-truncation-sync", self.is_syncing() => false)]
     pub fn fetch_pause(&self) -> Option<Duration> {
-        if self.is_flushing || self.is_syncing() {
+        if self.is_flushing && !self.fetches_during_flush || self.is_syncing() {
             return Some(FLUSH_PAUSE);
         }
         if self.quarantine == Quarantine::Copying {
@@ -173,7 +174,7 @@ impl LogActivity {
         self.generation
     }
 
-    /// Returns whether a flush that an append has triggered is running.
+    /// Returns whether a flush that a commit waits for is running.
     pub fn is_flushing(&self) -> bool {
         self.is_flushing
     }
@@ -196,6 +197,12 @@ impl LogActivity {
     pub fn end_flush(&mut self) {
         assert!(self.is_flushing, "a flush ended that had not begun: {self:?}");
         self.is_flushing = false;
+        self.fetches_during_flush = false;
+    }
+
+    /// Sets whether a follower goes on fetching during the flush that is running, if any.
+    pub fn fetch_during_flush(&mut self, fetches: bool) {
+        self.fetches_during_flush = fetches && self.is_flushing;
     }
 
     /// Records a change that must be durable before the follower fetches again.

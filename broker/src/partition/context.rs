@@ -21,6 +21,7 @@ pub const QUARANTINE_COPIES_MAX: usize = 4;
 pub(super) struct PartitionBrokers<'a> {
     image: &'a CurrentImage,
     partition: TopicPartition,
+    syncs_on_one_machine: bool,
 }
 
 impl BrokerLookup for PartitionBrokers<'_> {
@@ -34,6 +35,10 @@ impl BrokerLookup for PartitionBrokers<'_> {
 
     fn has_offline_replica(&self, broker_id: BrokerId) -> bool {
         self.image.has_offline_replica(self.partition, broker_id)
+    }
+
+    fn must_sync(&self, brokers: impl Iterator<Item = BrokerId>) -> bool {
+        self.syncs_on_one_machine && self.image.are_on_one_machine(brokers)
     }
 }
 
@@ -73,6 +78,8 @@ pub struct ReplicaContext {
     pub local: BrokerId,
     /// The value of `replica.lag.time.max.ms`.
     pub lag_max: Duration,
+    /// The value of `gregor.single.machine.sync.enable`.
+    pub syncs_on_one_machine: bool,
     /// The value of `transaction.max.timeout.ms`.
     pub transaction_timeout_max_ms: u64,
     /// The latest metadata image.
@@ -106,7 +113,7 @@ pub struct ReplicaContext {
 
 impl ReplicaContext {
     pub(super) fn brokers_of(&self, partition: TopicPartition) -> PartitionBrokers<'_> {
-        PartitionBrokers { image: &self.image, partition }
+        PartitionBrokers { image: &self.image, partition, syncs_on_one_machine: self.syncs_on_one_machine }
     }
 
     /// Returns the leader epoch of a partition's last unclean election.

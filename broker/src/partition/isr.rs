@@ -36,6 +36,9 @@ pub trait BrokerLookup {
 
     /// Returns whether the broker's replica of this partition is in a log directory that has failed or is gone.
     fn has_offline_replica(&self, broker_id: BrokerId) -> bool;
+
+    /// Returns whether a record that only these brokers have must be synced, because they share a machine.
+    fn must_sync(&self, brokers: impl Iterator<Item = BrokerId>) -> bool;
 }
 
 /// The replica state that a follower reports in a fetch request.
@@ -51,6 +54,8 @@ pub struct FollowerFetch {
     pub log_start_offset: Offset,
     /// The follower's high watermark, or `None` before Fetch version 18 (KIP-1166).
     pub high_watermark: Option<Offset>,
+    /// The offset below which the follower's log is durable, or `None` if it does not sync at a leader's request.
+    pub synced_offset: Option<Offset>,
 }
 
 /// A new ISR that the leader requests the controller to commit (AlterPartition, KIP-497).
@@ -122,6 +127,7 @@ impl IsrResponse {
 struct FetchState {
     log_end_offset: Offset,
     log_start_offset: Offset,
+    synced_offset: Option<Offset>,
     broker_epoch: BrokerEpoch,
     fetched_at: MonotonicMillis,
     first_fetched_at: MonotonicMillis,
@@ -150,10 +156,11 @@ impl Follower {
         self.progress.map_or(Offset::UNKNOWN, |progress| progress.log_end_offset)
     }
 
-    /// Returns whether the follower is at the log end, or was caught up within `lag_max` (`ReplicaState.isCaughtUp`).
-    fn is_caught_up(&self, leader_end: Offset, now: MonotonicMillis, lag_max: Duration) -> bool {
-        self.log_end_offset() == leader_end
-            || self.caught_up_at.is_some_and(|at| Duration::from_millis(now.since(at)) <= lag_max)
+    /// Returns the offset below which the follower's copy counts: its log end offset or, if records must be synced, the
+    /// part that it has synced. A follower that cannot be asked to sync would otherwise stop all commits.
+    fn counted_to(&self, requires_sync: bool) -> Offset {
+        let synced_offset = self.progress.and_then(|progress| progress.synced_offset).filter(|_| requires_sync);
+        synced_offset.map_or(self.log_end_offset(), |synced| synced.min(self.log_end_offset()))
     }
 
     fn as_lagging(&self, now: MonotonicMillis) -> LaggingFollower {
@@ -191,6 +198,8 @@ pub struct FollowerProgress {
     last_failure: Option<IsrProposalFailure>,
     /// The earliest time at which an ISR expansion may be proposed.
     expand_from: MonotonicMillis,
+    /// Whether a copy of a record counts only once it is synced (`broker/src/partition/state/one_machine.rs`).
+    requires_sync: bool,
 }
 
 impl FollowerProgress {
@@ -205,6 +214,7 @@ impl FollowerProgress {
             in_flight: None,
             last_failure: None,
             expand_from: MonotonicMillis(0),
+            requires_sync: false,
         }
     }
 
@@ -280,6 +290,21 @@ impl FollowerProgress {
     /// Returns a follower's log end offset, if it has fetched in this leader epoch.
     pub fn log_end_offset_of(&self, follower: BrokerId) -> Option<Offset> {
         self.follower(follower)?.progress.map(|progress| progress.log_end_offset)
+    }
+
+    /// Returns whether a copy of a record counts only once it is synced.
+    pub fn requires_sync(&self) -> bool {
+        self.requires_sync
+    }
+
+    /// Sets whether a copy of a record counts only once it is synced.
+    pub fn set_requires_sync(&mut self, requires_sync: bool) {
+        self.requires_sync = requires_sync;
+    }
+
+    /// Returns the offset below which a follower's copy counts, or [`Offset::UNKNOWN`] until it has fetched.
+    pub fn counted_offset_of(&self, follower: BrokerId) -> Offset {
+        self.follower(follower).map_or(Offset::UNKNOWN, |follower| follower.counted_to(self.requires_sync))
     }
 
     /// Returns a follower's log start offset, if it has fetched in this leader epoch.
@@ -364,6 +389,7 @@ impl FollowerProgress {
         follower.progress = Some(FetchState {
             log_end_offset: fetch.fetch_offset,
             log_start_offset: fetch.log_start_offset,
+            synced_offset: fetch.synced_offset,
             broker_epoch: fetch.broker_epoch,
             fetched_at: now,
             first_fetched_at: follower.progress.map_or(now, |progress| progress.first_fetched_at),
@@ -374,8 +400,12 @@ impl FollowerProgress {
     /// Returns whether the follower's last recorded fetch reported the same state as this one.
     pub fn has_recorded(&self, fetch: &FollowerFetch) -> bool {
         let recorded = self.follower(fetch.follower).and_then(|follower| follower.progress);
-        recorded.map(|recorded| (recorded.log_end_offset, recorded.log_start_offset, recorded.broker_epoch))
-            == Some((fetch.fetch_offset, fetch.log_start_offset, fetch.broker_epoch))
+        recorded.is_some_and(|recorded| {
+            recorded.log_end_offset == fetch.fetch_offset
+                && recorded.log_start_offset == fetch.log_start_offset
+                && recorded.synced_offset == fetch.synced_offset
+                && recorded.broker_epoch == fetch.broker_epoch
+        })
     }
 
     /// Records that a follower was at the leader's log end offset at the time `at`. Ignores other brokers.
@@ -394,7 +424,8 @@ impl FollowerProgress {
     pub fn replicated_to(&self, leader_end: Offset, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Offset {
         let mut lowest = leader_end;
         for follower in &self.followers {
-            if follower.log_end_offset() >= lowest {
+            let counted_to = follower.counted_to(self.requires_sync);
+            if counted_to >= lowest {
                 continue;
             }
             // A proposed member counts, because the controller may have accepted it already. So does a follower that
@@ -402,7 +433,7 @@ impl FollowerProgress {
             let is_awaited =
                 self.is_in_maximal_isr(follower.broker_id) || self.is_joining(follower, leader_end, now, brokers);
             if is_awaited {
-                lowest = follower.log_end_offset();
+                lowest = counted_to;
             }
         }
         lowest
@@ -427,7 +458,7 @@ impl FollowerProgress {
         let mut staying = self.isr.clone();
         let mut lagging = Vec::new();
         for follower in &self.followers {
-            if self.isr.contains(&follower.broker_id) && !follower.is_caught_up(leader_end, now, self.lag_max) {
+            if self.isr.contains(&follower.broker_id) && !self.is_caught_up(follower, leader_end, now) {
                 staying.remove(&follower.broker_id);
                 lagging.push(follower.as_lagging(now));
             }
@@ -446,8 +477,8 @@ impl FollowerProgress {
     #[mutant("isr-join-below-epoch-start", end >= high_watermark.max(self.epoch_start) => end >= high_watermark)]
     #[mutant(
         "isr-join-needs-new-record",
-        has_all_committed(follower.log_end_offset())
-            => has_all_committed(follower.log_end_offset()) && follower.log_end_offset() > self.epoch_start
+        has_all_committed(follower.counted_to(self.requires_sync))
+            => has_all_committed(follower.counted_to(self.requires_sync)) && follower.log_end_offset() > self.epoch_start
     )]
     pub fn propose_expansion(
         &mut self,
@@ -470,7 +501,7 @@ impl FollowerProgress {
         // while the high watermark cannot advance, a follower that has stopped fetching would rejoin at once.
         let joins = |follower: &&Follower| {
             !self.isr.contains(&follower.broker_id)
-                && has_all_committed(follower.log_end_offset())
+                && has_all_committed(follower.counted_to(self.requires_sync))
                 && self.has_fetched_recently(follower, now)
                 && self.is_eligible(follower, brokers)
         };
@@ -553,6 +584,14 @@ impl FollowerProgress {
         follower.progress.is_some_and(is_recent)
     }
 
+    /// Returns whether the follower is at the log end, or was caught up within `lag_max` (`ReplicaState.isCaughtUp`).
+    /// A follower whose required sync hangs is not at the end, or it would hold back the high watermark for ever.
+    #[mutant("unsynced-follower-stays-in-isr", self.requires_sync => false)]
+    fn is_caught_up(&self, follower: &Follower, leader_end: Offset, now: MonotonicMillis) -> bool {
+        follower.counted_to(self.requires_sync) == leader_end
+            || follower.caught_up_at.is_some_and(|at| Duration::from_millis(now.since(at)) <= self.lag_max)
+    }
+
     /// Returns whether the follower keeps up with the leader, and the controller would accept it into the ISR.
     #[mutant("hw-waits-for-stopped-follower", self.is_eligible(follower, brokers) => true)]
     fn is_joining(
@@ -562,7 +601,7 @@ impl FollowerProgress {
         now: MonotonicMillis,
         brokers: &impl BrokerLookup,
     ) -> bool {
-        follower.is_caught_up(leader_end, now, self.lag_max) && self.is_eligible(follower, brokers)
+        self.is_caught_up(follower, leader_end, now) && self.is_eligible(follower, brokers)
     }
 
     /// Returns whether the controller would accept the follower into the ISR: its broker is active, and it has fetched

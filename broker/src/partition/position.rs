@@ -55,6 +55,8 @@ pub struct FollowerPosition {
     pub log_start_offset: Offset,
     /// The offset below which this replica knows all records to be committed.
     pub high_watermark: Offset,
+    /// The offset below which the log is durable, unless `gregor.single.machine.sync.enable` is false.
+    pub synced_offset: Option<Offset>,
 }
 
 /// The truncation that a follower applies to its log.

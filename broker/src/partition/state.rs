@@ -12,6 +12,7 @@ mod flushed;
 mod high_watermark;
 mod idle;
 mod invariants;
+mod one_machine;
 mod read_replica;
 mod tiering;
 
@@ -84,6 +85,8 @@ pub struct PartitionState {
     leader_epoch: LeaderEpoch,
     partition_epoch: PartitionEpoch,
     replicas: Vec<BrokerId>,
+    adding_replicas: Vec<BrokerId>,
+    removing_replicas: Vec<BrokerId>,
     /// Whether the latest applied metadata has a leader, and this replica in the ISR.
     is_in_sync: bool,
     min_insync_replicas: usize,
@@ -97,6 +100,8 @@ pub struct PartitionState {
     high_watermark: Offset,
     /// The first offset that must be flushed locally before it can be committed, if any.
     unflushed_from: Option<Offset>,
+    /// On a leader, an offset below which its log is durable.
+    synced_offset: Offset,
 }
 
 /// Returns a replica's initial high watermark. The checkpoint is only a hint and may lie outside the log, so it is
@@ -117,6 +122,8 @@ impl PartitionState {
             leader_epoch: LeaderEpoch::UNKNOWN,
             partition_epoch: PartitionEpoch(-1),
             replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            removing_replicas: Vec::new(),
             is_in_sync: false,
             min_insync_replicas: 1,
             min_isr_ahead: None,
@@ -126,6 +133,7 @@ impl PartitionState {
             log_end_offset,
             high_watermark,
             unflushed_from: None,
+            synced_offset: Offset::ZERO,
         };
         state.assert_invariants();
         state
@@ -221,6 +229,8 @@ impl PartitionState {
         self.leader_epoch = update.leader_epoch;
         self.leader = update.leader;
         self.replicas = update.replicas.to_vec();
+        self.adding_replicas = update.adding_replicas.to_vec();
+        self.removing_replicas = update.removing_replicas.to_vec();
         self.is_in_sync = update.leader.is_some() && update.isr.contains(&self.local);
         if update.leader != Some(self.local) {
             self.role = ReplicaRole::Follower;
@@ -438,10 +448,11 @@ impl PartitionState {
         let log_end_offset = self.log_end_offset;
         let ReplicaRole::Leader(progress) = &mut self.role else { return ReplicaEffects::default() };
         let before = progress.log_end_offset_of(fetch.follower);
+        let counted_before = progress.counted_offset_of(fetch.follower);
         progress.on_fetch(fetch, log_end_offset, now);
-        let moved = before != Some(fetch.fetch_offset);
+        let moved = before != Some(fetch.fetch_offset) || counted_before != progress.counted_offset_of(fetch.follower);
         let high_watermark = if moved { self.advance_high_watermark(now, brokers) } else { None };
-        ReplicaEffects { high_watermark, propose: self.maybe_expand_isr(now, brokers) }
+        ReplicaEffects { high_watermark, propose: self.next_proposal(now, brokers) }
     }
 
     /// Records a follower append and the leader's `high_watermark`. Returns the local high watermark if it advanced
@@ -496,8 +507,9 @@ impl PartitionState {
     /// first reach the new high watermark. The call is cheap if nothing changed.
     #[mutant("hw-advance-unnoticed", self.advance_high_watermark(now, brokers) => None)]
     pub fn reevaluate(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> ReplicaEffects {
+        self.decide_on_sync(brokers);
         let high_watermark = self.advance_high_watermark(now, brokers);
-        ReplicaEffects { high_watermark, propose: self.maybe_expand_isr(now, brokers) }
+        ReplicaEffects { high_watermark, propose: self.next_proposal(now, brokers) }
     }
 
     /// Applies [`FollowerProgress::propose_shrink`] if this replica is the leader. The proposal does not move the high
@@ -510,10 +522,12 @@ impl PartitionState {
         progress.propose_shrink(self.leader_epoch, self.partition_epoch, self.log_end_offset, now)
     }
 
-    /// Applies [`FollowerProgress::propose_expansion`] if this replica is the leader.
-    fn maybe_expand_isr(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<IsrProposal> {
+    /// Proposes to expand the ISR, or else to complete a reassignment, if this replica is the leader and that is due.
+    fn next_proposal(&mut self, now: MonotonicMillis, brokers: &impl BrokerLookup) -> Option<IsrProposal> {
         let ReplicaRole::Leader(progress) = &mut self.role else { return None };
-        progress.propose_expansion(self.leader_epoch, self.partition_epoch, self.high_watermark, now, brokers)
+        let expansion =
+            progress.propose_expansion(self.leader_epoch, self.partition_epoch, self.high_watermark, now, brokers);
+        expansion.or_else(|| self.propose_completion())
     }
 
     /// Returns the committed ISR, or an empty set unless this replica is the leader.

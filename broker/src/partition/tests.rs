@@ -124,6 +124,7 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
         leader_lost: Default::default(),
         jobs: Arc::default(),
         remote: crate::remote_storage::RemoteStorage::new(Arc::new(metadata::config::Properties::new())),
+        syncs_on_one_machine: false,
     };
     (Arc::new(context), receiver)
 }
@@ -166,6 +167,8 @@ impl Fixture {
                 partition_epoch: PartitionEpoch(partition_epoch),
                 replicas: &ids(&[1, 2, 3]),
                 isr: &ids(isr),
+                adding_replicas: &[],
+                removing_replicas: &[],
             },
             None,
         )
@@ -204,6 +207,7 @@ fn follower_at(follower: i32, offset: i64, high_watermark: Option<i64>) -> (Fetc
         fetch_offset: Offset(offset),
         log_start_offset: Offset(0),
         high_watermark: high_watermark.map(Offset),
+        synced_offset: None,
     });
     (position, reader)
 }
@@ -497,6 +501,7 @@ fn follower_discards_last_epoch_when_last_leader_epoch_is_corrupt() {
                 offloaded_start: None,
                 log_start_offset: Offset(0),
                 compaction: Default::default(),
+                sync_request: None,
             };
             follower.partition.locked().append_as_follower(&position, &data).map(|result| result.is_current)
         };
@@ -524,6 +529,7 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
             offloaded_start: None,
             log_start_offset: Offset(0),
             compaction: Default::default(),
+            sync_request: None,
         };
         assert!(follower.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
         assert!(
@@ -539,6 +545,7 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
             offloaded_start: None,
             log_start_offset: Offset(0),
             compaction: Default::default(),
+            sync_request: None,
         };
         assert!(
             !follower.partition.locked().append_as_follower(&position, &late).unwrap().is_current,

@@ -13,6 +13,10 @@ pub struct PartitionUpdate<'a> {
     pub partition_epoch: PartitionEpoch,
     /// The assigned replicas.
     pub replicas: &'a [BrokerId],
+    /// Those that a reassignment adds, and its cancellation removes.
+    pub adding_replicas: &'a [BrokerId],
+    /// Those that a reassignment removes when it completes.
+    pub removing_replicas: &'a [BrokerId],
     /// The committed ISR.
     pub isr: &'a [BrokerId],
 }

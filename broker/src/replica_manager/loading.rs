@@ -172,6 +172,7 @@ impl ReplicaManager {
         let context = Arc::new(ReplicaContext {
             local: config.node_id,
             lag_max: config.properties.value(broker_keys::REPLICA_LAG_TIME_MAX_MS),
+            syncs_on_one_machine: config.properties.value(broker_keys::GREGOR_SINGLE_MACHINE_SYNC_ENABLE),
             transaction_timeout_max_ms: config.properties.value(broker_keys::TRANSACTION_MAX_TIMEOUT_MS.in_millis()),
             image: Arc::default(),
             proposals,

@@ -101,7 +101,7 @@ impl Fixture {
             node_id: LOCAL,
             cluster_id: cluster_id.to_owned(),
             incarnation_id: incarnation(self.starts),
-            properties: Arc::new(Properties::new()),
+            properties: Arc::new(Properties::new().with("gregor.single.machine.sync.enable", "false").unwrap()),
         };
         let disks = [&self.disk].into_iter().chain(&self.other_disks).cloned().map(Disk::simulated).collect();
         ReplicaManager::load(config, disks).await

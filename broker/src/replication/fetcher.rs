@@ -39,7 +39,7 @@ use metadata::config::broker_keys;
 use partitions::{FetcherId, Visit};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
-use protocol::internal::{CompactionState, LogStart};
+use protocol::internal::{CompactionState, LogStart, sync_request};
 use protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, StrBytes,
     fetch_request::ReplicaState,
@@ -474,6 +474,7 @@ fn leader_data(data: &PartitionData) -> LeaderData<'_> {
         log_start_offset: Offset(data.log_start_offset),
         offloaded_start: LogStart::of_leader(data),
         compaction: CompactionState::of_leader(data),
+        sync_request: sync_request(data),
     }
 }
 

@@ -138,6 +138,7 @@ mod tests {
             last_fetched_epoch: None,
             log_start_offset: Offset(0),
             high_watermark: Offset(0),
+            synced_offset: None,
         };
         positions.into_iter().map(|(index, fetch_offset)| (partition(index), position(fetch_offset))).collect()
     }

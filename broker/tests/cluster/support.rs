@@ -144,6 +144,7 @@ impl Cluster {
     pub fn start_on(nodes: i32, directories: u64, configs: &[(&str, &str)]) -> Self {
         let defaults = [
             ("replica.lag.time.max.ms", "2000"),
+            ("gregor.single.machine.sync.enable", "false"),
             ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT"),
         ];
         let properties = with_configs(with_configs(Properties::new(), &defaults), configs);

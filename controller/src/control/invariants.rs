@@ -95,7 +95,7 @@ fn isr_and_elr_are_valid(image: &Image, properties: &Properties) {
 }
 
 /// KIP-455: the replicas are unique and include the adding and removing replicas, with the target replicas first. A
-/// reassignment is ongoing only while a target replica is not in the ISR.
+/// reassignment is ongoing only while a target replica is not in the ISR, or a target on one machine has yet to sync.
 fn reassignments_are_valid(image: &Image) {
     for (tp, state) in image.partitions() {
         let PartitionImage { replicas, adding_replicas, removing_replicas, isr, directories, .. } = state;
@@ -118,8 +118,9 @@ fn reassignments_are_valid(image: &Image) {
             "the removing replicas must come last: {state:?}"
         );
         let complete = target.iter().all(|replica| isr.contains(replica));
+        let may_wait_for_sync = !leaving.is_empty() && image.are_on_one_machine(target.iter().copied());
         assert!(
-            !state.is_reassigning() || !complete,
+            !state.is_reassigning() || !complete || may_wait_for_sync,
             "{tp} is still reassigning although all target replicas are in the ISR: {state:?}"
         );
     }

@@ -30,13 +30,14 @@ use election::{Election, ElectionResult};
 use epochs::epoch_bump;
 use metadata::config::ElectionConfig;
 use metadata::event::ChangeCause;
-use metadata::image::{Image, PartitionImage};
+use metadata::image::{BrokerImage, Image, PartitionImage};
 use metadata::record::{ConfigResource, LeaderRecoveryState, Record};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use runtime::mutant;
 
 /// Computes the next state of a partition from a target ISR and assignment.
 struct ChangeBuilder<'a> {
+    image: &'a Image,
     state: &'a PartitionImage,
     config: ElectionConfig,
     election: Election,
@@ -54,12 +55,20 @@ struct ChangeBuilder<'a> {
     /// in the LastKnownELR: the new leader may lose its unsynced records before any of them is in the ISR again.
     has_compared_members: bool,
     leader_recovery_state: LeaderRecoveryState,
+    /// Whether the leader reports that the target of the reassignment has synced all committed records.
+    is_target_synced: bool,
 }
 
 impl<'a> ChangeBuilder<'a> {
     /// Starts from the current state, with an online election.
-    fn new(state: &'a PartitionImage, config: ElectionConfig, acceptable: &'a dyn Fn(BrokerId) -> bool) -> Self {
+    fn new(
+        image: &'a Image,
+        state: &'a PartitionImage,
+        config: ElectionConfig,
+        acceptable: &'a dyn Fn(BrokerId) -> bool,
+    ) -> Self {
         Self {
+            image,
             state,
             config,
             election: Election::Online,
@@ -71,6 +80,7 @@ impl<'a> ChangeBuilder<'a> {
             unclean: None,
             has_compared_members: false,
             leader_recovery_state: state.leader_recovery_state,
+            is_target_synced: false,
         }
     }
 
@@ -150,11 +160,26 @@ impl<'a> ChangeBuilder<'a> {
         if !complete {
             return;
         }
+        if self.must_wait_for_sync(&target) {
+            runtime::reachable!("controller: a reassignment waits until its target on one machine has synced");
+            return;
+        }
         runtime::reachable!("controller: a reassignment completes");
         self.isr.retain(|replica| target.contains(replica));
         self.replicas = target;
         self.adding_replicas.clear();
         self.removing_replicas.clear();
+    }
+
+    /// Returns whether the removing replicas must stay, because one power loss could take the records from the whole
+    /// target. Any member of the ISR may be the leader that has to end the wait, so all must take part
+    /// (`broker/src/partition/state/one_machine.rs`).
+    fn must_wait_for_sync(&self, target: &[BrokerId]) -> bool {
+        let takes_part = |member: &BrokerId| self.image.broker(*member).is_some_and(BrokerImage::syncs_on_one_machine);
+        !self.is_target_synced
+            && !self.removing_replicas.is_empty()
+            && self.isr.iter().all(takes_part)
+            && self.image.are_on_one_machine(target.iter().copied())
     }
 
     /// Returns the ELR in assignment order: the previous ISR and ELR members that are outside the new ISR and have lost
@@ -232,14 +257,6 @@ fn push_change(draft: &mut MetadataDraft<'_>, tp: TopicPartition, old: &Partitio
     }
 }
 
-fn new_change<'a>(
-    config: ElectionConfig,
-    state: &'a PartitionImage,
-    acceptable: &'a dyn Fn(BrokerId) -> bool,
-) -> ChangeBuilder<'a> {
-    ChangeBuilder::new(state, config, acceptable)
-}
-
 /// Whether a broker that is removed from the ISR may stay in the ELR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RemovalKind {
@@ -257,7 +274,7 @@ pub(super) fn remove_broker(draft: &mut MetadataDraft<'_>, broker_id: BrokerId, 
     };
     change_each(draft, affected, |image, state, config| {
         let acceptable = |replica| replica != broker_id && is_electable(image, state, replica);
-        let mut change = new_change(config, state, &acceptable);
+        let mut change = ChangeBuilder::new(image, state, config, &acceptable);
         change.isr.retain(|replica| *replica != broker_id);
         change.unclean = (kind == RemovalKind::Unclean).then_some(broker_id);
         change.build()
@@ -273,7 +290,7 @@ pub(super) fn remove_corrupt(draft: &mut MetadataDraft<'_>, broker_id: BrokerId,
             continue;
         };
         let acceptable = |replica| replica != broker_id && is_electable(&image, state, replica);
-        let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
+        let mut change = ChangeBuilder::new(&image, state, draft.election_config(&topic.name), &acceptable);
         change.isr.retain(|replica| *replica != broker_id);
         change.unclean = Some(broker_id);
         let tp = TopicPartition { topic_id: topic.id, partition: *partition };
@@ -290,7 +307,7 @@ pub(super) fn remove_offline_replicas(draft: &mut MetadataDraft<'_>, broker_id: 
             return state.clone();
         }
         let acceptable = |replica| is_electable(image, state, replica);
-        let mut change = new_change(config, state, &acceptable);
+        let mut change = ChangeBuilder::new(image, state, config, &acceptable);
         change.isr.retain(|replica| *replica != broker_id);
         change.build()
     });
@@ -304,7 +321,7 @@ fn is_electable(image: &Image, state: &PartitionImage, replica: BrokerId) -> boo
 
 /// Returns a partition's state after an online election, with its ELR derived again.
 fn recompute(image: &Image, state: &PartitionImage, config: ElectionConfig) -> PartitionImage {
-    ChangeBuilder::new(state, config, &|replica| is_electable(image, state, replica)).build()
+    ChangeBuilder::new(image, state, config, &|replica| is_electable(image, state, replica)).build()
 }
 
 /// Runs an election for each leaderless partition (`ReplicationControlManager.handleBrokerUnfenced`).
@@ -322,7 +339,7 @@ pub(super) fn balance_leaders(draft: &mut MetadataDraft<'_>) {
     draft.set_cause(ChangeCause::LeaderBalance);
     change_each(draft, imbalanced, |image, state, config| {
         let acceptable = |replica| is_electable(image, state, replica);
-        let mut change = new_change(config, state, &acceptable);
+        let mut change = ChangeBuilder::new(image, state, config, &acceptable);
         change.election = Election::Preferred;
         change.build()
     });

@@ -6,8 +6,8 @@ use super::{
 };
 use collections::SortedMap;
 use metadata::record::FeatureRange;
+use protocol::address::is_loopback;
 use protocol::ids::{BrokerId, DirectoryId};
-use socket_server::address::is_loopback;
 use std::{sync::Arc, time::Duration};
 
 /// Raft timing, snapshot and log options. The defaults suit a low-latency network.

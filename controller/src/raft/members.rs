@@ -12,13 +12,13 @@ use super::{
     types::{LogId, Membership, RaftNode, RaftNodes, StoredMembership},
 };
 use collections::{SortedMap, SortedSet};
+use protocol::address::is_loopback;
 use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, DirectoryId},
 };
 use runtime::mutant;
 use serde::{Deserialize, Serialize};
-use socket_server::address::is_loopback;
 use std::fmt;
 use thiserror::Error;
 

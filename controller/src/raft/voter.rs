@@ -17,6 +17,7 @@ use super::{
 use crate::event::ControllerEvent;
 use collections::SortedMap;
 use openraft::metrics::RaftServerMetrics;
+use protocol::address::is_loopback;
 use protocol::ids::{BrokerId, MonotonicMillis, TermId};
 use runtime::{
     disk::Disk,
@@ -25,7 +26,6 @@ use runtime::{
     sync::{AsyncRwLock, Lock, LockRank, ShutdownTrigger, shutdown, watch},
     time::{self, Instant},
 };
-use socket_server::address::is_loopback;
 use std::{
     future::poll_fn,
     io,

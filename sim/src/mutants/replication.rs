@@ -24,6 +24,34 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 50,
     },
     Mutant {
+        name: "only-leader-syncs",
+        source: "gregor.single.machine.sync.enable",
+        about: "an ISR on one machine commits a record that only its leader has synced",
+        expected: &["commits_survive_power_loss", "background_work_is_done"],
+        seeds_max: 100,
+    },
+    Mutant {
+        name: "shrunk-isr-is-not-synced",
+        source: "gregor.single.machine.sync.enable",
+        about: "a leader whose ISR shrinks to one machine does not sync the records that it has already committed",
+        expected: &["background_work_is_done"],
+        seeds_max: 2000,
+    },
+    Mutant {
+        name: "unsynced-follower-stays-in-isr",
+        source: "gregor.single.machine.sync.enable",
+        about: "a follower whose required sync hangs counts as caught up, and so holds back all commits",
+        expected: &["progress_under_minority_fault"],
+        seeds_max: 2000,
+    },
+    Mutant {
+        name: "move-ends-before-sync",
+        source: "gregor.single.machine.sync.enable",
+        about: "a reassignment to one machine completes before its target has synced the committed records",
+        expected: &["commits_survive_power_loss"],
+        seeds_max: 2000,
+    },
+    Mutant {
         name: "isr-join-on-stale-fetch",
         source: "Partition.maybeExpandIsr",
         about: "a follower that stopped fetching rejoins the ISR on its old fetch offset while the high watermark \

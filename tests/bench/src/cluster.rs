@@ -157,6 +157,7 @@ impl Cluster {
                 // gregor's default port can serve only one node. Kafka ignores the key.
                 "gregor.http.listener=".to_owned(),
                 settings.replace(HTTP_ADDRESS, &node.http_address.to_string()),
+                target.property().to_owned(),
                 setup.overrides.join("\n"),
             ];
             fs::write(&node.properties, properties.join("\n"))?;

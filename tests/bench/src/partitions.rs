@@ -25,7 +25,7 @@ const TOPIC_PARTITIONS_MAX: usize = 1_000;
 const SETTLING_TIME_MAX: Duration = Duration::from_secs(10);
 
 const METHOD: &str = "Each figure is from one run on three nodes. Every partition has three replicas and a record. \
-    Creation lasts until every partition has acknowledged that record with acks=all, which needs no sync to disk. \
+    Creation lasts until every partition has acknowledged that record with acks=all. \
     Memory is resident and anonymous; per replica, it is the growth since the start. Failover lasts from SIGKILL \
     until every partition has a leader that answers ListOffsets. The first victim is not the active controller; the \
     second is. Restart lasts from the start of the first victim's new process until it is in every ISR.";

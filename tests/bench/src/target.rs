@@ -11,6 +11,8 @@ use std::{
 
 /// The name of the target that is gregor with two log directories.
 const JBOD: &str = "jbod";
+/// The name of the target that is gregor without its syncs for an ISR on one machine, as on several machines.
+const UNSYNCED: &str = "unsynced";
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 /// The defaults of `kafka-server-start.sh` and `kafka-run-class.sh`.
 const JAVA_OPTIONS: &str = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
@@ -56,6 +58,13 @@ pub struct Target {
     pub log_directories: usize,
 }
 
+impl Target {
+    /// Returns the property that makes this target what it is, or an empty line.
+    pub fn property(&self) -> &'static str {
+        if self.name == UNSYNCED { "gregor.single.machine.sync.enable=false" } else { "" }
+    }
+}
+
 /// A kind of broker.
 #[derive(Clone, PartialEq)]
 pub enum Program {
@@ -65,7 +74,7 @@ pub enum Program {
 }
 
 impl SetupArgs {
-    /// Finds the targets, each of which is `ideal`, `kafka`, `gregor`, `jbod` or `NAME=FILE`. Downloads Kafka if
+    /// Finds the targets, each of which is `ideal`, `kafka`, `gregor`, `unsynced`, `jbod` or `NAME=FILE`. Downloads Kafka if
     /// necessary.
     pub fn targets(&self, names: &[String]) -> Result<Vec<Target>> {
         let mut targets: Vec<Target> = Vec::new();
@@ -81,15 +90,20 @@ impl SetupArgs {
     pub fn target(&self, text: &str) -> Result<Target> {
         let (name, program) = match (text, text.split_once('=')) {
             (_, Some((name, file))) => (name, Program::Gregor(file.into())),
-            ("gregor" | JBOD, _) => (text, Program::Gregor(self.gregor.clone())),
+            ("gregor" | UNSYNCED | JBOD, _) => (text, Program::Gregor(self.gregor.clone())),
             ("kafka", _) => (text, Program::Kafka),
             ("ideal", _) => (text, Program::Ideal),
-            _ => bail!("unknown target {text}: write ideal, kafka, gregor, jbod, or NAME=FILE for another build"),
+            _ => bail!("unknown target {text}: write ideal, kafka, gregor, unsynced, jbod, or NAME=FILE for another build"),
         };
         let is_word = !name.is_empty() && name.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it));
         ensure!(is_word, "invalid target {text}: write a name of letters, digits, '-', '_' and '.'");
         let log_directories = if name == JBOD { 2 } else { 1 };
-        Ok(Target { name: name.to_owned(), version: program.version()?, program, log_directories })
+        let syncs = match program {
+            Program::Gregor(_) if name != UNSYNCED => "with its defaults, every replica syncs a record before its commit",
+            _ => "it syncs only with flush.messages=1",
+        };
+        let version = format!("{}; {syncs}", program.version()?);
+        Ok(Target { name: name.to_owned(), version, program, log_directories })
     }
 }
 

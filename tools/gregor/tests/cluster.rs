@@ -53,6 +53,8 @@ mod mirroring;
 #[allow(dead_code, reason = "shared with the parser tests")]
 #[path = "../../../base/protocol/tests/fuzz/mutation.rs"]
 mod mutation;
+#[path = "cluster/one_machine.rs"]
+mod one_machine;
 #[path = "cluster/process.rs"]
 mod process;
 #[path = "cluster/replica_tools.rs"]
@@ -106,7 +108,9 @@ impl TestCluster {
         let started = Self { folder, base_port: free_ports(nodes), _temporary: Some(temporary) };
         let nodes = nodes.to_string();
         let port = started.base_port.to_string();
-        let out = started.cluster(&[&["start", "-n", &nodes, "--base-port", &port], extra].concat());
+        // A test that needs the syncs overrides this.
+        let no_sync = ["--override", "gregor.single.machine.sync.enable=false"];
+        let out = started.cluster(&[&["start", "-n", &nodes, "--base-port", &port][..], &no_sync, extra].concat());
         assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
         started
     }

@@ -33,8 +33,10 @@ const RACK_DELAY_MAX: Duration = Duration::from_millis(200);
 const ELECTION_DELAYS: u64 = 5;
 
 /// The server properties of [`Defaults::Short`], some of which are below Kafka's limits.
-const SHORT: [(&str, &str); 31] = [
+const SHORT: [(&str, &str); 32] = [
     ("gregor.config.limits", "relaxed"),
+    // Many tests are about what a power loss takes. Most random scenarios turn this on.
+    ("gregor.single.machine.sync.enable", "false"),
     ("broker.session.timeout.ms", "3000"),
     ("broker.heartbeat.interval.ms", "500"),
     ("replica.lag.time.max.ms", "2000"),

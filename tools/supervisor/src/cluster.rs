@@ -23,6 +23,7 @@ use crate::{
 use client::{ClusterOptions, Connection, ConnectionOptions};
 use collections::{SortedMap, SortedSet};
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use metadata::config::broker_keys::GREGOR_SINGLE_MACHINE_SYNC_ENABLE;
 use protocol::messages::DescribeClusterRequest;
 use runtime::time;
 use scenario::{ClusterSpec, ClusterView, FIRST_CONTROLLER, NodeSelector};
@@ -192,9 +193,12 @@ impl LocalCluster {
             Some(_) => Vec::new(),
             None => crate::create_object_store(&cluster.folder.join(crate::object_store::DIRECTORY))?,
         };
+        // The data of a temporary cluster would not outlive a power loss anyway.
+        let no_sync = is_temporary.then(|| (GREGOR_SINGLE_MACHINE_SYNC_ENABLE.name().to_owned(), "false".to_owned()));
         for node in &cluster.nodes {
             cluster.create_node_folder(node.id)?;
             let defaults = cluster.security().node_properties().into_iter().chain(object_store.clone());
+            let defaults = defaults.chain(no_sync.clone());
             cluster.write_properties(node, defaults.chain(plan.spec.properties_of(node.id)))?;
             if let Some(kafka) = &cluster.kafka {
                 kafka.format(&cluster.node_folder(node.id), &cluster.cluster_id).await?;

@@ -22,11 +22,23 @@ pub(crate) fn read_text(path: &Path) -> Result<String, SupervisorError> {
     Ok(String::from_utf8_lossy(&fs::read(path).map_err(at(path))?).into_owned())
 }
 
-/// Replaces a file atomically, because other processes may read it, and creates its directory.
+/// Replaces a file atomically, because other processes may read it, and creates its directory. Without its files, a
+/// cluster could not start after a power loss, so they are synced.
 pub(crate) fn write(path: &Path, text: &str) -> Result<(), SupervisorError> {
     let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
     path.parent().map_or(Ok(()), fs::create_dir_all).map_err(at(path))?;
-    fs::write(&temporary, text).and_then(|()| fs::rename(&temporary, path)).map_err(at(path))
+    let replace = || {
+        let mut file = File::create(&temporary)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)?;
+        sync_directory_of(path)
+    };
+    replace().map_err(at(path))
+}
+
+fn sync_directory_of(path: &Path) -> io::Result<()> {
+    File::open(path.with_file_name("."))?.sync_all()
 }
 
 /// Creates a directory that will have only gregor's files, and makes git ignore it. Keeps a `.gitignore` of the user's.
@@ -86,6 +98,8 @@ pub(crate) fn last_line(path: &Path) -> String {
 pub(crate) fn write_secret(folder: &Path, name: &str, text: &str) -> Result<(), SupervisorError> {
     let mut private = tempfile::NamedTempFile::new_in(folder)?;
     private.write_all(text.as_bytes())?;
-    private.persist(folder.join(name)).map_err(|failure| failure.error)?;
-    Ok(())
+    private.as_file().sync_all()?;
+    let path = folder.join(name);
+    private.persist(&path).map_err(|failure| failure.error)?;
+    Ok(sync_directory_of(&path)?)
 }

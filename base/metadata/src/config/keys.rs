@@ -188,14 +188,15 @@ impl ConfigKey {
 }
 
 /// The broker keys for which gregor has another default, each with Kafka's: gregor detects failed nodes sooner, loses
-/// fewer records in an unclean election, and gives unauthenticated clients less memory. For a key that is specific to
-/// gregor, it is the value that selects Kafka's behaviour.
+/// fewer records in a power loss or an unclean election, and gives unauthenticated clients less memory. For a key that is
+/// specific to gregor, it is the value that selects Kafka's behaviour.
 const KAFKA_DEFAULTS: &[(&str, &str)] = &[
     ("broker.heartbeat.interval.ms", "2000"),
     ("broker.session.timeout.ms", "9000"),
     ("controller.quorum.election.timeout.ms", "1000"),
     ("gregor.fast.failover.enable", "false"),
     ("gregor.log.background.flush.interval.ms", "0"),
+    ("gregor.single.machine.sync.enable", "false"),
     ("gregor.unclean.recovery.enable", "false"),
     ("sasl.server.max.receive.size", "524288"),
 ];

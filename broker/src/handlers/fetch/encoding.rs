@@ -31,6 +31,7 @@ pub(super) fn partition(
         preferred_read_replica: fetched.preferred_read_replica.unwrap_or(BrokerId::NONE),
         compaction: fetched.compaction,
         offloaded_start: fetched.offloaded_start,
+        sync_request: fetched.sync_request,
         records: fetched.records.into_iter().map(|records| records.slice).collect(),
     }
 }

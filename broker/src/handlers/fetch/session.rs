@@ -24,7 +24,7 @@ use runtime::{buggify, rand, reachable};
 use socket_server::{authorizer::AclOperation, context::RequestContext};
 
 /// The memory that a fetch holds for one partition while it waits: a [`super::PartitionFetch`] and a [`LogReadResult`].
-const PARTITION_BYTES: usize = 576;
+const PARTITION_BYTES: usize = 624;
 
 /// Applies the request to its session, and returns the partitions to read.
 pub(super) fn resolve(
@@ -100,6 +100,7 @@ impl From<&FetchPartition> for PartitionFetchParams {
             log_start_offset: params.log_start_offset,
             partition_max_bytes: params.partition_max_bytes,
             high_watermark: params.high_watermark,
+            synced_offset: protocol::internal::synced_offset(params),
         }
     }
 }
@@ -157,7 +158,10 @@ fn to_last_sent(fetched: &LogReadResult) -> LastSent {
         high_watermark: fetched.high_watermark,
         log_start_offset: fetched.log_start_offset,
         offloaded_start: fetched.offloaded_start.map(|start| start.offset),
-        has_more: fetched.records.is_some() || fetched.diverging.is_some() || fetched.preferred_read_replica.is_some(),
+        has_more: fetched.records.is_some()
+            || fetched.diverging.is_some()
+            || fetched.preferred_read_replica.is_some()
+            || fetched.sync_request.is_some(),
     }
 }
 

@@ -254,7 +254,9 @@ impl Replica {
         self.traffic.bytes_in.add(batches.len() as u64);
 
         let brokers = self.context.brokers_of(self.id);
+        self.state.on_synced(self.log.recovery_point());
         let high_watermark = self.state.on_leader_append(self.log.log_end_offset(), monotonic_now(), &brokers);
+        self.flush_if_sync_required();
         self.purgatory.wake_followers();
         if high_watermark.is_some() {
             self.on_high_watermark_raised();

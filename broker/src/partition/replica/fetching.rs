@@ -82,6 +82,8 @@ pub struct LogReadResult {
     pub log_start_offset: Offset,
     /// For a follower, the start of the log if that is below the local one.
     pub offloaded_start: Option<LogStart>,
+    /// The log end offset, if the follower is to sync its log.
+    pub sync_request: Option<Offset>,
     /// The exclusive upper bound of the read. A delayed fetch waits for it to change.
     pub max_offset: Offset,
     /// Set if locating the records missed the page cache. The caller should [`Partition::prefetch`] this many bytes and
@@ -198,6 +200,7 @@ impl Replica {
             }
         }
         let mode = if self.state.is_elected() { PinMode::ZeroCopy } else { PinMode::Copy };
+        let asks_for_sync = diverging.is_none() && self.asks_for_sync(reader, found.records.is_some());
         Ok(LogReadResult {
             pinned: found.records.as_ref().map(|records| records.slice.file.pinned(mode)),
             records: found.records,
@@ -209,11 +212,16 @@ impl Replica {
             last_stable_offset,
             log_start_offset: self.log_start_for(reader),
             offloaded_start: follower.and_then(|_| self.state.offloaded_start()),
+            sync_request: asks_for_sync.then_some(self.state.log_end_offset()),
             max_offset,
             uncached_bytes: found.uncached_bytes,
             remote_wait: found.remote_wait,
             generation: self.activity.generation(),
         })
+    }
+
+    fn asks_for_sync(&self, reader: &FetchOrigin, has_records: bool) -> bool {
+        matches!(reader, FetchOrigin::Follower(fetch) if self.state.asks_for_sync(fetch, has_records))
     }
 
     #[mutant("follower-keeps-offloaded-records", self.state.local_start_offset() => self.reported_log_start())]
@@ -276,8 +284,10 @@ impl Replica {
             follower: fetch.follower,
             broker_epoch: fetch.broker_epoch,
             fetch_offset: fetch.fetch_offset,
+            synced_offset: fetch.synced_offset,
         });
         let start = self.state.follower_progress().and_then(|progress| progress.log_start_offset_of(fetch.follower));
+        self.state.on_synced(self.log.recovery_point());
         let effects = self.state.on_follower_fetch(fetch, monotonic_now(), &self.context.brokers_of(self.id));
         if start != Some(fetch.log_start_offset) {
             self.shared.low_watermark_moved.notify_waiters();
@@ -372,7 +382,8 @@ impl Replica {
         let high_watermark = self.state.high_watermark();
         let last_stable_offset = self.fetchable_stable_offset();
         let is_valid = self.state.check_position(position, reader).is_ok() && !self.turns_away(position, reader);
-        if !is_valid || self.state.upper_bound(reader, last_stable_offset) != max_offset {
+        let has_changed = self.state.upper_bound(reader, last_stable_offset) != max_offset;
+        if !is_valid || has_changed || self.asks_for_sync(reader, false) {
             wait.notify();
             return;
         }
@@ -423,6 +434,7 @@ impl Partition {
             preferred_read_replica: None,
             compaction: None,
             offloaded_start: None,
+            sync_request: None,
             high_watermark,
             last_stable_offset,
             log_start_offset,

@@ -1,4 +1,5 @@
-//! Periodic flushes, and forced flushes (`flush.messages`), which must complete before a record is acknowledged.
+//! Periodic flushes, and forced flushes, which must complete before a record is committed. `flush.messages` forces
+//! one, and so does an ISR on one machine (`broker/src/partition/state/one_machine.rs`).
 //!
 //! A replica runs at most one flush at a time, which covers everything appended before it started. The flush has its
 //! own task, so its error reaches the replica even if the request is cancelled. An append that triggers a flush is
@@ -128,8 +129,37 @@ impl Replica {
         }
         self.state.await_flush(from);
         self.begin_flush();
+        Some(self.pending_flush())
+    }
+
+    /// Flushes what a follower has appended from `from` on, if `flush.messages` or the leader asks for that. Returns the
+    /// flush that the next fetch must wait for. `sync_request` is the log end offset of a leader that asks.
+    ///
+    /// A fetch at the leader's log end would wait there, and could not report the flush. A follower that is behind goes
+    /// on fetching, or it could copy only one response in the time of each sync.
+    pub(super) fn flush_as_follower(&mut self, from: Offset, sync_request: Option<Offset>) -> Option<PendingFlush> {
+        let forced = self.flush_if_needed(from);
+        let Some(leader_end) = sync_request.filter(|_| forced.is_none()) else {
+            self.activity.fetch_during_flush(false);
+            return forced;
+        };
+        self.begin_flush();
+        let end = self.log.log_end_offset();
+        let is_catching_up = from < end && end < leader_end;
+        self.activity.fetch_during_flush(is_catching_up);
+        (!is_catching_up).then(|| self.pending_flush())
+    }
+
+    /// Starts a flush if this leader counts only synced records, and has others.
+    pub(super) fn flush_if_sync_required(&mut self) {
+        if self.state.lacks_sync() {
+            self.begin_flush();
+        }
+    }
+
+    fn pending_flush(&self) -> PendingFlush {
         let wait = FlushWait { end: self.log.log_end_offset(), truncations: self.activity.generation().truncations };
-        Some(PendingFlush { partition: self.partition(), wait })
+        PendingFlush { partition: self.partition(), wait }
     }
 
     /// Starts a flush of the whole log unless one is running. A running flush starts the next one if needed.
@@ -163,7 +193,7 @@ impl Partition {
         false
     }
 
-    /// Awaits a flush in this log directory, and starts further ones for as long as `flush.messages` requires them.
+    /// Awaits a flush in this log directory, and starts further ones for as long as they are required.
     async fn flush(self: Arc<Self>, mut flush: SyncTask, mut directory: usize) {
         loop {
             let flushed = flush.await;
@@ -182,7 +212,8 @@ impl Partition {
             replica.state.on_flushed(needs_flush.then_some(flushed_to));
             replica.reevaluate();
             self.shared.flush_ended.notify_waiters();
-            if !needs_flush || replica.is_offline() {
+            let is_due_again = needs_flush || replica.state.lacks_sync();
+            if !is_due_again || replica.is_offline() {
                 replica.activity.end_flush();
                 return;
             }

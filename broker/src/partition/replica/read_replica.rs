@@ -50,6 +50,7 @@ impl Replica {
             preferred_read_replica: Some(broker),
             compaction: None,
             offloaded_start: None,
+            sync_request: None,
             high_watermark: self.state.high_watermark(),
             last_stable_offset: self.fetchable_stable_offset(),
             log_start_offset: self.reported_log_start(),

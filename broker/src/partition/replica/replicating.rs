@@ -29,6 +29,8 @@ pub struct LeaderData<'a> {
     pub offloaded_start: Option<LogStart>,
     /// What compaction has removed from the leader's log.
     pub compaction: CompactionState,
+    /// The leader's log end offset, if it asks this follower to sync.
+    pub sync_request: Option<Offset>,
 }
 
 /// The result of applying a fetch response on a follower.
@@ -36,7 +38,7 @@ pub struct LeaderData<'a> {
 pub struct ReplicationResult {
     /// Whether the response was used. False if the replica's role, epoch or position changed after the request.
     pub is_current: bool,
-    /// The flush to await before the next fetch reports the records as replicated (`flush.messages`).
+    /// The flush to await before the next fetch reports the records as replicated.
     pub flush: Option<PendingFlush>,
     /// The sync of a truncation, until which the replica neither fetches nor appends.
     pub pending_sync: Option<task::JoinHandle<()>>,
@@ -100,6 +102,7 @@ impl TruncationView<'_> {
 
 impl Replica {
     /// Returns the position of the next fetch, or `None` unless this replica is a follower in `leader_epoch`.
+    #[mutant("only-leader-syncs", self.context.syncs_on_one_machine => false)]
     pub fn follower_position(&self, leader_epoch: LeaderEpoch) -> Option<FollowerPosition> {
         self.is_follower_in(leader_epoch).then(|| FollowerPosition {
             leader_epoch,
@@ -107,6 +110,7 @@ impl Replica {
             last_fetched_epoch: self.log.latest_epoch(),
             log_start_offset: self.first_local_offset(),
             high_watermark: self.state.high_watermark(),
+            synced_offset: self.context.syncs_on_one_machine.then_some(self.log.recovery_point()),
         })
     }
 
@@ -191,7 +195,8 @@ impl Replica {
             self.on_high_watermark_raised();
         }
         self.follow_log_start(data)?;
-        Ok(ReplicationResult { is_current: true, flush: self.flush_if_needed(before), pending_sync: None })
+        let flush = self.flush_as_follower(before, data.sync_request);
+        Ok(ReplicationResult { is_current: true, flush, pending_sync: None })
     }
 
     #[mutant("follower-takes-offloaded-for-deleted", data.offloaded_start => None)]

@@ -232,7 +232,13 @@ impl Replica {
 
     /// Re-evaluates the high watermark and ISR expansion after their inputs may have changed.
     pub(super) fn reevaluate(&mut self) {
+        let required_sync = self.state.requires_sync();
+        self.state.on_synced(self.log.recovery_point());
         let effects = self.state.reevaluate(monotonic_now(), &self.context.brokers_of(self.id));
+        if self.state.requires_sync() && !required_sync {
+            // Their responses must ask the followers to sync.
+            self.purgatory.wake_followers();
+        }
         self.apply_effects(effects);
     }
 
@@ -243,6 +249,7 @@ impl Replica {
         if let Some(proposal) = effects.propose {
             self.propose(proposal);
         }
+        self.flush_if_sync_required();
         self.schedule_isr_check();
         self.handle_missing_start();
     }
@@ -337,6 +344,7 @@ impl Replica {
         }
         let brokers = self.context.brokers_of(self.id);
         let high_watermark = self.state.high_watermark();
+        self.state.on_synced(self.log.recovery_point());
         let Some(effects) = self.state.on_epoch_durable(leader_epoch, monotonic_now(), &brokers) else { return };
         let progress = self.state.follower_progress().expect("the replica has just become the leader");
         sometimes!(self.state.has_stale_high_watermark(), "a new leader starts with a stale high watermark");

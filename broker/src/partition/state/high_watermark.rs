@@ -7,6 +7,7 @@
 //!
 //! - `broker/src/partition/isr.rs` knows how much of the log each follower has.
 //! - `broker/src/partition/state/flushed.rs` holds it back until a forced flush completes.
+//! - `broker/src/partition/state/one_machine.rs` counts only synced records while the ISR lies on one machine.
 //! - `broker/src/partition/purgatory.rs` holds the requests that wait for it.
 //! - `broker/src/partition/replica/high_watermark.rs` completes them when it has advanced.
 //! - `broker/src/replica_manager/checkpoints.rs` writes it to disk, as a hint for the next start.
@@ -45,7 +46,7 @@ impl PartitionState {
         }
 
         // Any member of the ISR may be the next leader, so the slowest one sets the limit.
-        let mut committed_to = progress.replicated_to(self.log_end_offset, now, brokers);
+        let mut committed_to = progress.replicated_to(self.log_end_offset, now, brokers).min(self.counted_offset());
 
         // With `flush.messages`, a record must also be on the leader's disk.
         if let Some(unflushed_from) = self.unflushed_from {

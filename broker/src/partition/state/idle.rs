@@ -16,6 +16,7 @@ impl PartitionState {
             && fetch.high_watermark.is_none_or(|known| known >= self.high_watermark)
             && progress.isr().contains(&fetch.follower)
             && progress.has_recorded(fetch)
+            && !self.asks_for_sync(fetch, false)
     }
 
     /// Records that a follower was caught up at its fetch at `fetched_at`, which the leader skipped because

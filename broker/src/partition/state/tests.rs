@@ -1,5 +1,6 @@
 mod isr_changes;
 mod offsets;
+mod one_machine;
 mod read_replica;
 mod roles;
 
@@ -13,13 +14,17 @@ use std::fmt::Write;
 
 const LAG_MAX: Duration = Duration::from_secs(30);
 
-/// Each broker's epoch and whether it is active, and the broker whose replica is offline.
+/// Each broker's epoch and whether it is active, the broker whose replica is offline, and those that share a machine.
 #[derive(Clone, Debug)]
-struct Cluster(SortedMap<BrokerId, (BrokerEpoch, bool)>, Option<BrokerId>);
+struct Cluster(SortedMap<BrokerId, (BrokerEpoch, bool)>, Option<BrokerId>, Vec<BrokerId>);
 
 impl Cluster {
     fn with_brokers(brokers: impl IntoIterator<Item = i32>) -> Self {
-        Self(brokers.into_iter().map(|id| (BrokerId(id), (BrokerEpoch(i64::from(id) * 100), true))).collect(), None)
+        Self(
+            brokers.into_iter().map(|id| (BrokerId(id), (BrokerEpoch(i64::from(id) * 100), true))).collect(),
+            None,
+            Vec::new(),
+        )
     }
 }
 
@@ -35,6 +40,10 @@ impl BrokerLookup for Cluster {
     fn has_offline_replica(&self, broker_id: BrokerId) -> bool {
         self.1 == Some(broker_id)
     }
+
+    fn must_sync(&self, mut brokers: impl Iterator<Item = BrokerId>) -> bool {
+        brokers.all(|broker| self.2.contains(&broker))
+    }
 }
 
 /// A replica under test. Each step changes its state and appends the effects to a trace.
@@ -43,6 +52,8 @@ struct Fixture {
     state: PartitionState,
     cluster: Cluster,
     replicas: Vec<BrokerId>,
+    adding_replicas: Vec<BrokerId>,
+    removing_replicas: Vec<BrokerId>,
     now: MonotonicMillis,
     proposal: Option<IsrProposal>,
     trace: String,
@@ -61,7 +72,16 @@ fn replica(replicas: &[i32], log_end: i64, high_watermark: i64) -> Fixture {
     let state = PartitionState::new(BrokerId(1), LAG_MAX, (Offset(0), Offset(log_end)), Offset(high_watermark));
     let cluster = Cluster::with_brokers(replicas.iter().copied());
     let now = MonotonicMillis(1_000_000);
-    Fixture { state, cluster, replicas: ids(replicas), now, proposal: None, trace: String::new() }
+    Fixture {
+        state,
+        cluster,
+        replicas: ids(replicas),
+        adding_replicas: Vec::new(),
+        removing_replicas: Vec::new(),
+        now,
+        proposal: None,
+        trace: String::new(),
+    }
 }
 
 /// Returns broker 1 as the leader in epoch 0, with an empty log and all replicas in the ISR.
@@ -95,6 +115,8 @@ impl Fixture {
             partition_epoch: PartitionEpoch(partition_epoch),
             replicas: &self.replicas,
             isr: &isr,
+            adding_replicas: &self.adding_replicas,
+            removing_replicas: &self.removing_replicas,
         };
         match self.state.on_metadata(&update, self.now) {
             RoleTransition::StillLeader => {
@@ -218,6 +240,7 @@ fn fetch_of(follower: i32, offset: i64, broker_epoch: BrokerEpoch) -> FollowerFe
         fetch_offset: Offset(offset),
         log_start_offset: Offset(0),
         high_watermark: None,
+        synced_offset: None,
     }
 }
 

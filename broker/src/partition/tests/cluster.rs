@@ -165,6 +165,8 @@ impl TestCluster {
                 partition_epoch: state.partition_epoch,
                 replicas: &state.replicas,
                 isr: &state.isr,
+                adding_replicas: &[],
+                removing_replicas: &[],
             },
             None,
         );
@@ -300,6 +302,7 @@ impl TestCluster {
             fetch_offset: requested.fetch_offset,
             log_start_offset: requested.log_start_offset,
             high_watermark: Some(requested.high_watermark),
+            synced_offset: None,
         });
         let limits = FetchLimits { bytes_max: rand::range(0..400) as usize, at_least_one: true };
         let Ok(fetched) = self.nodes[&leader].partition.locked().fetch(&position, &reader, limits, FetchAttempt::First)
@@ -333,6 +336,7 @@ impl TestCluster {
                     offloaded_start: None,
                     log_start_offset: fetched.log_start_offset,
                     compaction: Default::default(),
+                    sync_request: None,
                 };
                 let appended = node.partition.locked().append_as_follower(&requested, &data);
                 // The log rejects appends until a truncation is durable. The next fetch returns the same records.

@@ -24,6 +24,7 @@ async fn follower() -> Fixture {
         offloaded_start: None,
         log_start_offset: Offset(0),
         compaction: Default::default(),
+        sync_request: None,
     };
     assert!(follower.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
     follower.update(3, 1, 1, &[3]);
@@ -143,6 +144,7 @@ fn replica_keeps_records_predating_unclean_election_until_it_follows_new_leader(
             offloaded_start: None,
             log_start_offset: Offset(0),
             compaction: Default::default(),
+            sync_request: None,
         };
         assert!(fixture.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
         assert!(!fixture.partition.locked().predates_unclean_election());

@@ -17,6 +17,7 @@ fn replicate(fixture: &Fixture, records: &[u8], high_watermark: i64) {
         offloaded_start: None,
         log_start_offset: Offset(0),
         compaction: Default::default(),
+        sync_request: None,
     };
     assert!(fixture.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
 }

@@ -32,6 +32,7 @@ fn fetch_as_follower(partition: &Arc<Partition>, fetch_offset: Offset) {
         fetch_offset,
         log_start_offset: Offset::ZERO,
         high_watermark: None,
+        synced_offset: None,
     });
     let limits = FetchLimits { bytes_max: 1 << 20, at_least_one: true };
     partition.locked().fetch(&position, &follower, limits, FetchAttempt::First).unwrap();

@@ -2,6 +2,7 @@
 
 use crate::partition::position::FollowerPosition;
 use protocol::ids::{LeaderEpoch, TopicPartition};
+use protocol::internal::with_synced_offset;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
 pub(super) fn topics(named: &[(TopicPartition, FollowerPosition)], partition_bytes_max: i32) -> Vec<FetchTopic> {
@@ -15,6 +16,7 @@ pub(super) fn topics(named: &[(TopicPartition, FollowerPosition)], partition_byt
             .with_log_start_offset(position.log_start_offset.0)
             .with_partition_max_bytes(partition_bytes_max)
             .with_high_watermark(position.high_watermark.0);
+        let partition = with_synced_offset(partition, position.synced_offset);
         match topics.last_mut().filter(|topic| topic.topic_id == tp.topic_id.0) {
             Some(topic) => topic.partitions.push(partition),
             None => topics.push(FetchTopic::default().with_topic_id(tp.topic_id.0).with_partitions(vec![partition])),

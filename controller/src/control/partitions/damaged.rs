@@ -28,7 +28,7 @@ pub(super) fn hand_over(draft: &mut MetadataDraft<'_>, leader: BrokerId, info: &
     let Some(successor) = later.chain(&state.replicas).find(is_candidate) else { return };
     runtime::reachable!("controller: a damaged leader hands over");
     let acceptable = |replica| replica == *successor;
-    let mut change = ChangeBuilder::new(state, draft.election_config(&topic.name), &acceptable);
+    let mut change = ChangeBuilder::new(&image, state, draft.election_config(&topic.name), &acceptable);
     if is_alone {
         change.isr.clear();
     }

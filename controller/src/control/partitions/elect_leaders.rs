@@ -2,7 +2,7 @@
 //! KIP-183, KIP-460).
 
 use super::{
-    Election, change_record, is_electable, new_change,
+    ChangeBuilder, Election, change_record, is_electable,
     recovery::{choose_now, has_compared_all_members},
 };
 use crate::control::configs::ApiError;
@@ -88,7 +88,7 @@ fn elect_one(
         return Err(error(ErrorCode::ElectionNotNeeded));
     }
     let acceptable = |replica| is_electable(&image, state, replica);
-    let mut change = new_change(draft.election_config(name), state, &acceptable);
+    let mut change = ChangeBuilder::new(&image, state, draft.election_config(name), &acceptable);
     let tp = TopicPartition { topic_id: topic.id, partition: index };
     change.election = election;
     if election == Election::Unclean && state.isr.is_empty() && change.config.compares_logs {

@@ -6,7 +6,7 @@
 //! replica has the same broker epoch, so only a new leader epoch discards the leader's record of its progress. If no
 //! other replica has all committed records, the controller rejects the report and the files are kept.
 
-use super::{ChangeBuilder, change_record, is_electable, new_change, push_change};
+use super::{ChangeBuilder, change_record, is_electable, push_change};
 use crate::control::draft::MetadataDraft;
 use metadata::event::ChangeCause;
 use metadata::image::PartitionImage;
@@ -30,7 +30,7 @@ pub(in crate::control) fn mark_replica_lost(
     let topic = image.topic(tp.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
     let state = topic.partition(tp.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let acceptable = |replica| replica != broker_id && is_electable(&image, state, replica);
-    let mut change = ChangeBuilder::new(state, draft.election_config(&topic.name), &acceptable);
+    let mut change = ChangeBuilder::new(&image, state, draft.election_config(&topic.name), &acceptable);
     change.isr.retain(|replica| *replica != broker_id);
     change.unclean = Some(broker_id);
     let outcome = change.build();
@@ -69,7 +69,7 @@ pub(in crate::control) fn remove_offline_from_elr(draft: &mut MetadataDraft<'_>,
     for (tp, state) in image.partitions().filter(|(_, state)| offline(state)) {
         let topic = image.topic(tp.topic_id).expect("a partition has a topic");
         let acceptable = |replica| is_electable(&image, state, replica);
-        let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
+        let mut change = ChangeBuilder::new(&image, state, draft.election_config(&topic.name), &acceptable);
         change.unclean = Some(broker_id);
         push_change(draft, tp, state, &change.build());
     }
@@ -80,7 +80,7 @@ fn elect_if_leaderless(draft: &mut MetadataDraft<'_>, tp: TopicPartition) {
     let leaderless = image.partition(tp).filter(|state| state.leader.is_none());
     let Some((topic, state)) = image.topic(tp.topic_id).zip(leaderless) else { return };
     let acceptable = |replica| is_electable(&image, state, replica);
-    let outcome = new_change(draft.election_config(&topic.name), state, &acceptable).build();
+    let outcome = ChangeBuilder::new(&image, state, draft.election_config(&topic.name), &acceptable).build();
     push_change(draft, tp, state, &outcome);
 }
 

@@ -1,7 +1,7 @@
 //! Pure. AlterPartition: validates and commits the ISR changes that leaders propose (KIP-497).
 
 use super::epochs::epoch_bump;
-use super::{is_electable, new_change, push_change, recover_if_lost};
+use super::{ChangeBuilder, is_electable, push_change, recover_if_lost};
 use crate::control::{brokers::check_epoch, draft::MetadataDraft, sessions::BrokerSessions};
 use metadata::event::{ChangeCause, Ineligibility, IsrRejection, RejectionReason};
 use metadata::image::{Image, PartitionImage};
@@ -109,7 +109,9 @@ fn change_isr(
     let is_shrink = state.isr.iter().any(|member| !isr.contains(member));
     draft.set_cause(if is_shrink { ChangeCause::FollowerBehind } else { ChangeCause::FollowerCaughtUp });
     let acceptable = |replica| is_electable(&image, state, replica);
-    let mut change = new_change(draft.election_config(&topic.name), state, &acceptable);
+    let mut change = ChangeBuilder::new(&image, state, draft.election_config(&topic.name), &acceptable);
+    // That is how a leader reports the sync (`broker/src/partition/state/one_machine.rs`).
+    change.is_target_synced = !is_shrink && isr.len() == state.isr.len();
     change.isr = isr;
     change.leader_recovery_state = leader_recovery_state;
     push_change(draft, tp, state, &change.build());

@@ -5,7 +5,7 @@
 //! partition of a request succeeds or fails independently. Source: Kafka's
 //! `ReplicationControlManager.alterPartitionReassignments`.
 
-use super::{Election, is_electable, new_change, push_change};
+use super::{ChangeBuilder, Election, is_electable, push_change};
 use crate::control::configs::ApiError;
 use crate::control::draft::MetadataDraft;
 use crate::control::topics::check_replicas;
@@ -71,7 +71,7 @@ fn reassign_one(
     let topic = image.topic_by_name(name).ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
     let state = topic.partition(index).ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
     let acceptable = |replica| is_electable(&image, state, replica);
-    let mut change = new_change(draft.election_config(name), state, &acceptable);
+    let mut change = ChangeBuilder::new(&image, state, draft.election_config(name), &acceptable);
     // A leaderless partition is left to unclean recovery, which finds the most complete replica.
     if state.leader.is_some() && draft.election_config(name).unclean_recovery_strategy == RecoveryStrategy::Aggressive {
         change.election = Election::Unclean;

@@ -77,7 +77,7 @@ pub(in crate::control) fn recover(
         if let Some(leader) = choose_from_reports(&image, state, reports, strategy, now) {
             runtime::reachable!("controller: unclean recovery elects the most complete replica");
             let acceptable = |replica| is_electable(&image, state, replica);
-            let mut change = ChangeBuilder::new(state, config, &acceptable);
+            let mut change = ChangeBuilder::new(&image, state, config, &acceptable);
             change.election = Election::Recovery(leader);
             change.has_compared_members = strategy == RecoveryStrategy::Balanced;
             draft.set_recovery_cause(cause_of_election(&image, state, reports, leader), reports);

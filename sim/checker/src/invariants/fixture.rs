@@ -182,6 +182,30 @@ impl Fixture {
         self
     }
 
+    /// Puts the brokers from 1 on these machines.
+    pub fn on_machines(mut self, machines: &[&str]) -> Self {
+        for (id, machine) in (1..).zip(machines) {
+            let properties = Properties::new().with("gregor.machine.id", machine).unwrap();
+            self.ledger.setup.node_properties.insert(BrokerId(id), properties);
+        }
+        self
+    }
+
+    pub fn follow(self, broker: i32, leader_epoch: i32) -> Self {
+        let follows = ReplicaEvent::BecameFollower {
+            partition: orders(),
+            leader_epoch: LeaderEpoch(leader_epoch),
+            leader: Some(BrokerId(1)),
+            log_end_offset: Offset::ZERO,
+            high_watermark: Offset::ZERO,
+        };
+        self.replica(broker, follows)
+    }
+
+    pub fn sync(self, broker: i32, up_to: i64) -> Self {
+        self.log(broker, LogEvent::Synced { partition: orders(), up_to: Offset(up_to) })
+    }
+
     pub fn inspect(self, node: i32, inspection: &Inspection) -> Self {
         self.observe(node, AnyEvent::Inspection(inspection))
     }

@@ -3,6 +3,7 @@
 use super::Invariant;
 
 mod acknowledged_is_replicated;
+mod commits_survive_power_loss;
 mod committed_copies_survive;
 mod crashed_replica_is_ineligible;
 mod delayed_produces_complete;
@@ -42,6 +43,7 @@ pub(super) const ALL: &[Invariant] = &[
     prefixes_agree::INVARIANT,
     maximal_isr_is_superset::INVARIANT,
     high_watermark_is_covered::INVARIANT,
+    commits_survive_power_loss::INVARIANT,
     isr_expansion_needs_recent_fetch::INVARIANT,
     one_leader_per_epoch::INVARIANT,
     no_truncation_of_committed::INVARIANT,

@@ -24,8 +24,10 @@ pub struct Guarantees {
     /// The partitions for which an operator requested, or the configuration permits, an unclean election, until
     /// they are no longer exposed. Each has the time of the request.
     unclean_requests: SortedMap<TopicPartition, SimTime>,
-    /// The partitions whose operator has lowered `min.insync.replicas` below what the faults until then required.
+    /// The partitions that are exposed although the budget has withheld every fault that they could not tolerate.
     given_up: SortedSet<TopicPartition>,
+    /// The partitions of which a shared machine has lost unsynced records, until all their replicas are in sync again.
+    on_other_machine: SortedSet<TopicPartition>,
 }
 
 impl Guarantees {
@@ -55,7 +57,8 @@ impl Guarantees {
         self.exposed.iter().any(|tp| image.partition(*tp).is_some_and(|state| state.leader.is_none()))
     }
 
-    /// Returns the partitions whose operator has lowered `min.insync.replicas` below what the faults until then required.
+    /// Returns the partitions that a budget could not protect: their operator has lowered `min.insync.replicas` below what
+    /// the faults until then required, or the copy on another machine has failed right after a power loss.
     pub fn given_up(&self) -> &SortedSet<TopicPartition> {
         &self.given_up
     }
@@ -71,13 +74,22 @@ impl Guarantees {
         self.unguaranteed.insert(tp);
     }
 
-    /// Exposes a partition whose operator has lowered `min.insync.replicas` too far.
+    /// Exposes a partition that a budget could not protect.
     pub(super) fn give_up(&mut self, tp: TopicPartition) {
         self.expose(tp);
         self.given_up.insert(tp);
     }
 
+    pub(super) fn rely_on_other_machine(&mut self, tp: TopicPartition) {
+        self.on_other_machine.insert(tp);
+    }
+
+    pub(super) fn relies_on_other_machine(&self, tp: TopicPartition) -> bool {
+        self.on_other_machine.contains(&tp)
+    }
+
     pub(super) fn end_exposure(&mut self, tp: TopicPartition) {
+        self.on_other_machine.remove(&tp);
         self.exposed.remove(&tp);
         self.unclean_requests.remove(&tp);
     }

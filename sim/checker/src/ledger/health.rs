@@ -505,6 +505,7 @@ mod tests {
                 follower: BrokerId(3),
                 broker_epoch: BrokerEpoch(3),
                 fetch_offset: Offset(fetch_offset),
+                synced_offset: None,
             };
             let ledger = fixture.inject(slow).replica(1, fetched()).ledger;
             ledger.availability().committing_since(orders()) <= ledger.now + silent_seconds * SECOND

@@ -52,10 +52,11 @@ impl Node {
         self.process_ended();
     }
 
-    pub(super) fn crashed(&mut self, has_lost_power: bool) {
+    /// `synced` has the partitions whose ISR has synced all committed records.
+    pub(super) fn crashed(&mut self, has_lost_power: bool, synced: &[TopicPartition]) {
         self.process_ended();
-        for replica in self.replicas.values_mut() {
-            replica.crashed(has_lost_power);
+        for (tp, replica) in &mut self.replicas {
+            replica.crashed(has_lost_power, synced.contains(tp));
         }
     }
 
@@ -125,6 +126,7 @@ impl Node {
                 replica.stop_serving();
                 replica.unclean = true;
                 replica.lost_data = second.lost_data;
+                replica.lost_needed_data = second.lost_needed_data;
                 replica.lost_below = second.lost_below;
             }
             // A node does not start on the disks of another node.

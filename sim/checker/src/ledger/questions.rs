@@ -14,6 +14,7 @@ mod contents;
 mod exemption_rules;
 mod healthy_core;
 mod lost_successors;
+mod machines;
 mod read_progress;
 mod replication;
 mod served_log;
@@ -25,6 +26,7 @@ pub use configs::ConfigView;
 pub use contents::LogContents;
 pub use exemption_rules::{AnswerSource, ExemptionRules};
 pub use healthy_core::{CoreStatus, LastingFaults};
+pub use machines::MachineView;
 pub use replication::ReplicationView;
 pub use served_log::ServedLog;
 
@@ -32,6 +34,11 @@ impl Ledger {
     /// Asks which replicas a partition can rely on.
     pub fn replication(&self) -> ReplicationView<'_> {
         ReplicationView { ledger: self }
+    }
+
+    /// Asks which nodes lose power together.
+    pub fn machines(&self) -> MachineView<'_> {
+        MachineView { ledger: self }
     }
 
     /// Asks which value a config key has on a node.

@@ -69,6 +69,8 @@ pub struct Replica {
     pub unclean: bool,
     /// Whether the replica also lost data, such as unsynced bytes in a power loss.
     pub lost_data: bool,
+    /// Whether that may include records which the partition needs, because its ISR had not synced them.
+    pub(super) lost_needed_data: bool,
     /// The upper bound (exclusive) of the offsets that it lost.
     pub lost_below: Offset,
 }
@@ -112,7 +114,7 @@ impl Replica {
     /// Returns this replica after the loss of its log. It counts as having lost data until it rejoins the ISR.
     pub(super) fn lost(&self) -> Self {
         let lost_below = self.lost_below.max(self.log_end_offset);
-        Self { unclean: true, lost_data: true, lost_below, ..Self::default() }
+        Self { unclean: true, lost_data: true, lost_needed_data: true, lost_below, ..Self::default() }
     }
 
     /// Returns this backup as a restored replica. The records that `before` had appended since the backup are lost.
@@ -124,6 +126,7 @@ impl Replica {
             leader_epoch: None,
             unclean: true,
             lost_data: true,
+            lost_needed_data: true,
             lost_below,
             ..self.clone()
         }
@@ -132,15 +135,18 @@ impl Replica {
     pub(super) fn joined_isr(&mut self) {
         self.unclean = false;
         self.lost_data = false;
+        self.lost_needed_data = false;
     }
 
-    pub(super) fn crashed(&mut self, has_lost_power: bool) {
+    /// `is_synced` says whether the ISR has synced all committed records.
+    pub(super) fn crashed(&mut self, has_lost_power: bool, is_synced: bool) {
         // An interrupted log recovery or repair starts over.
         self.recovered.clear();
         self.is_being_replaced = false;
         self.unclean = true;
         if has_lost_power && self.log_end_offset > self.synced {
             self.lost_data = true;
+            self.lost_needed_data |= !is_synced;
             self.lost_below = self.lost_below.max(self.log_end_offset);
         }
     }
@@ -183,6 +189,11 @@ impl Replica {
     /// Returns the highest offset at which the log can end if its unsynced truncation is undone.
     pub fn end_before_truncation(&self) -> Offset {
         self.unsynced_truncation.map_or(self.log_end_offset, |from| from.max(self.log_end_offset))
+    }
+
+    /// Returns the offset below which a power loss takes nothing from the log.
+    pub fn durable_to(&self) -> Offset {
+        self.synced.max(self.log_start_offset)
     }
 
     pub(super) fn synced_up_to(&mut self, up_to: Offset) {
@@ -329,6 +340,7 @@ impl Replica {
                     leader_epoch: self.leader_epoch,
                     unclean: self.unclean,
                     lost_data: self.lost_data,
+                    lost_needed_data: self.lost_needed_data,
                     lost_below: self.lost_below,
                     unsynced_truncation: Some(self.end_before_truncation()),
                     truncated_batches: std::mem::take(&mut self.truncated_batches),

@@ -82,6 +82,12 @@ pub const CASES: &[Case] = &[
         load: Load::Produce(SINGLE_RECORDS),
     },
     Case {
+        name: "replicated-single-1000p",
+        title: "Three nodes, one record a request, 1,000 partitions",
+        nodes: 3,
+        load: Load::Produce(Traffic { partitions: 1_000, in_flight: 5, ..SINGLE_RECORDS }),
+    },
+    Case {
         name: "replicated-durable-16c",
         title: "Three nodes, one synced record a request",
         nodes: 3,

@@ -82,6 +82,20 @@ pub(super) const ALL: &[Difference] = &[
         kafka: "leaves them to the operating system until the segment rolls",
         treatment: Sets(&[("gregor.log.background.flush.interval.ms", "0")]),
     },
+    // `Partition.maybeIncrementLeaderHW`.
+    Difference {
+        subject: "a record whose in-sync replicas are all on one machine",
+        gregor: "commits it when each of them has synced it",
+        kafka: "commits it without a sync",
+        treatment: Sets(&[("gregor.single.machine.sync.enable", "false")]),
+    },
+    // `KafkaConfig` has only `broker.rack`.
+    Difference {
+        subject: "brokers that share a machine",
+        gregor: "knows that they lose power together",
+        kafka: "does not know",
+        treatment: Keeps("gregor.machine.id"),
+    },
     // `SocketServer.processCompletedReceives` mutes the channel. In gregor, this property limits a connection.
     Difference {
         subject: "several requests on one connection",

@@ -82,7 +82,7 @@ faults! {
     Kill = fault("kill", Node),
         process: Killed, network: None, disk: None, clock: None;
 
-    /// the node loses power, and with it some or all of what it has not flushed
+    /// the node loses power, and with it some or all of what it has not flushed; so do those with the same `gregor.machine.id`
     PowerLoss = fault("power-loss", Node),
         process: Killed, network: None, disk: UnflushedLost, clock: None;
 

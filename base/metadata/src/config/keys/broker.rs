@@ -121,6 +121,10 @@ keys! { KEYS in BrokerScope
     internal honoured "gregor.log.format" as GREGOR_LOG_FORMAT: String,
         Text, Some("text"), OneOf(&["text", "json"]),
         "The format of the server log: plain text, or one JSON object per line. Specific to gregor.";
+    public honoured "gregor.machine.id" as GREGOR_MACHINE_ID: Option<String>,
+        Text, None, Any,
+        "The name of this broker's machine. Brokers with the same name lose power together. By default it is the boot \
+         id of the Linux kernel, which its containers share. Specific to gregor.";
     internal honoured "gregor.metadata.version.max" as GREGOR_METADATA_VERSION_MAX: i32,
         Int, Some("32767"), AtLeast(30),
         "Limits the highest metadata.version that this node supports to less than its build's. A new cluster \
@@ -144,6 +148,11 @@ keys! { KEYS in BrokerScope
     internal honoured "gregor.remote.storage.id" as GREGOR_REMOTE_STORAGE_ID: Option<String>,
         Text, None, Any,
         "The id of the cluster's object store. A broker sets it, and `gregor cluster take-store` changes it.";
+    public honoured "gregor.single.machine.sync.enable" as GREGOR_SINGLE_MACHINE_SYNC_ENABLE: bool,
+        Boolean, Some("true"), Any,
+        "Whether a record is committed only when every in-sync replica has synced it, while all of them are on one \
+         machine. If false, a power loss of that machine loses acknowledged records. Specific to gregor: Kafka's \
+         default is in effect false.";
     internal honoured "gregor.transaction.version.initial" as GREGOR_TRANSACTION_VERSION_INITIAL: i32,
         Int, Some("2"), Between(0, 2),
         "The transaction.version at which a new cluster starts. Specific to gregor.";
@@ -312,7 +321,7 @@ keys! { KEYS in BrokerScope
     public honoured "log.segment.delete.delay.ms", Long, Some("60000"), AtLeast(0),
         "The time to wait before a deleted file is removed from disk.";
     public honoured "log.stray.retention.ms" as LOG_STRAY_RETENTION_MS: i64,
-        Long, Some("2592000000"), AtLeast(-1),
+        Long, Some("-1"), AtLeast(-1),
         "The time for which quarantined logs and records (directories ending in -stray) are retained; -1 means \
          no limit.";
     public honoured "max.connections" as MAX_CONNECTIONS: usize,

@@ -55,8 +55,8 @@ fn leader_proposes_unchanged_isr_to_end_recovery_only_without_followers() {
 #[test]
 fn isr_expansion_resumes_when_backoff_ends() {
     let Fixture { mut state, now, cluster, .. } = alone_in_isr().fetched(2, 0).ineligible().metadata(1, 1, 6, &[1]);
-    assert!(state.maybe_expand_isr(now.plus(99), &cluster).is_none());
-    assert!(state.maybe_expand_isr(now.plus(100), &cluster).is_some());
+    assert!(state.next_proposal(now.plus(99), &cluster).is_none());
+    assert!(state.next_proposal(now.plus(100), &cluster).is_some());
 }
 
 #[test]

@@ -56,6 +56,7 @@ fn follower_serves_consumers_only_under_lease() {
             last_fetched_epoch: None,
             log_start_offset: Offset(0),
             high_watermark: Offset(8),
+            synced_offset: None,
         };
         fixture.state.on_leader_response(&sent, committed.map(Offset), fixture.now);
         fixture

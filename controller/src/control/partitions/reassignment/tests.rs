@@ -239,3 +239,26 @@ fn cancellation_with_originals_in_elr_succeeds_only_when_partition_is_already_le
     assert_eq!(fixture.reassign("orders", None, true), DONE);
     assert_eq!(fixture.partition("orders").elr, [BrokerId(1)]);
 }
+
+#[test]
+fn reassignment_to_one_machine_completes_when_leader_reports_sync() {
+    let mut fixture = Fixture::new(&[]);
+    for (id, machine) in [(1, "a"), (2, "a"), (3, "b")] {
+        let mut request = fixture.registration(id, 1, None);
+        let (name, range) = metadata::image::machine_feature(Some(machine));
+        let feature = protocol::messages::broker_registration_request::Feature::default().with_name(name.into());
+        request.features.push(feature.with_max_supported_version(range.max));
+        fixture.decide(request);
+        fixture.send_heartbeat(id);
+    }
+    fixture.topic("orders", &[&[1, 2, 3]], &[]);
+    fixture.topic("payments", &[&[1, 2, 3]], &[]);
+
+    assert_eq!(fixture.reassign("payments", Some(&[1, 3]), true), DONE);
+    assert!(!fixture.partition("payments").is_reassigning(), "the target spans two machines");
+
+    assert_eq!(fixture.reassign("orders", Some(&[1, 2]), true), DONE);
+    insta::assert_snapshot!(shown(&fixture), @"leader 1 epoch 0  isr 1,2,3  replicas 1,2,3  removing 3");
+    fixture.isr("orders", &[1, 2, 3]);
+    insta::assert_snapshot!(shown(&fixture), @"leader 1 epoch 1  isr 1,2");
+}

@@ -28,12 +28,13 @@ fn unclean_recovery_elects_only_acceptable_replica_and_clears_elr() {
     let fixture = with_fenced(&[1, 2, 3], &[3, 2, 1]);
     let state = fixture.partition("orders");
     let config = draft(&fixture).election_config("orders");
+    let image = Image::default();
     let leaderless = "leader none epoch 1  elr 1,2";
     for (chosen, active, expected) in
         [(3, 3, "leader 3 epoch 1  isr 3  recovering"), (2, 3, leaderless), (4, 4, leaderless)]
     {
         let acceptable = |replica| replica == BrokerId(active);
-        let mut change = new_change(config, state, &acceptable);
+        let mut change = ChangeBuilder::new(&image, state, config, &acceptable);
         change.election = Election::Recovery(BrokerId(chosen));
         assert_eq!(line(&change.build()), expected, "broker {chosen} is chosen");
     }

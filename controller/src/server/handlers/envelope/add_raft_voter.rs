@@ -4,12 +4,13 @@
 //! fetch while they wait for it.
 
 use super::{ControllerApis, QuorumRequest, VoterChangeFailure, check_voter_change};
+use protocol::address::host_and_port;
 use protocol::{
     error_code::ErrorCode,
     error_message,
     messages::{AddRaftVoterRequest, AddRaftVoterResponse},
 };
-use socket_server::{address::host_and_port, context::RequestContext};
+use socket_server::context::RequestContext;
 
 /// The length of the longest DNS name.
 const HOST_BYTES_MAX: usize = 255;

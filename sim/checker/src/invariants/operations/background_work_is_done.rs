@@ -22,6 +22,7 @@ mod logs;
 
 use super::config_span;
 use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, liveness::overdue};
+use crate::ledger::Replica;
 use crate::time::{SECOND, SimTime};
 use collections::SortedMap;
 use metadata::config::broker_keys;
@@ -101,7 +102,9 @@ fn list_elections(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage, d
 
 fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage, due: &mut DueWork) {
     let Some((leader, log)) = state.leader.and_then(|id| Some((id, ledger.nodes.replica(id, tp)?))) else { return };
+    let must_sync = ledger.machines().must_sync(&state.isr);
     for &id in &state.replicas {
+        let durable_to = ledger.nodes.replica(id, tp).map(Replica::durable_to).unwrap_or_default();
         let offsets =
             ledger.nodes.replica(id, tp).map(|it| (it.log_start_offset, it.high_watermark, it.log_end_offset));
         let (start, high_watermark, end) = offsets.unwrap_or_default();
@@ -114,6 +117,7 @@ fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage,
         let (what, position) = match state.isr.contains(&id) {
             false if ledger.metadata.is_throttled() || !ledger.metadata.image.is_online(state, id) => continue,
             false => ("caught up and joined the ISR", end),
+            true if must_sync && durable_to < end => ("synced its log, whose ISR lies on one machine,", durable_to),
             true if start < log.log_start_offset => ("adopted its leader's log start offset", start),
             true if high_watermark < log.high_watermark => ("adopted its leader's high watermark", high_watermark),
             true if end < log.log_end_offset => ("fetched its leader's records", end),

@@ -194,6 +194,7 @@ mod tests {
             follower: BrokerId(3),
             broker_epoch: BrokerEpoch(broker_epoch),
             fetch_offset: Offset(5),
+            synced_offset: None,
         }
     }
 
@@ -333,6 +334,7 @@ mod tests {
                     follower: BrokerId(3),
                     broker_epoch: epoch,
                     fetch_offset: Offset(offset),
+                    synced_offset: None,
                 },
             );
         }

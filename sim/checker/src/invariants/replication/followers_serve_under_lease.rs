@@ -102,8 +102,17 @@ mod tests {
         let follower = BrokerId(3);
         let broker_epoch = BrokerEpoch(2);
         let fetch_offset = Offset(0);
-        fixture
-            .replica(1, ReplicaEvent::FollowerFetched { partition, leader_epoch, follower, broker_epoch, fetch_offset })
+        fixture.replica(
+            1,
+            ReplicaEvent::FollowerFetched {
+                partition,
+                leader_epoch,
+                follower,
+                broker_epoch,
+                fetch_offset,
+                synced_offset: None,
+            },
+        )
     }
 
     fn committed(fixture: Fixture) -> Fixture {

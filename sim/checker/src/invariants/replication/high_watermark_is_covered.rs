@@ -153,6 +153,7 @@ mod tests {
             follower: BrokerId(3),
             broker_epoch: BrokerEpoch(broker_epoch),
             fetch_offset: Offset(fetch_offset),
+            synced_offset: None,
         }
     }
 

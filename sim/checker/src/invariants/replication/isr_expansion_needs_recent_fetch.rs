@@ -74,6 +74,7 @@ mod tests {
             follower: BrokerId(2),
             broker_epoch: BrokerEpoch(0),
             fetch_offset: Offset(0),
+            synced_offset: None,
         };
         let proposed = isr_proposed(&[1], &[1, 2]);
         let fixture = Fixture::new(INVARIANT).cluster().replica(1, fetched);

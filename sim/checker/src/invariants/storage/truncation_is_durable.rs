@@ -77,6 +77,7 @@ mod tests {
             follower: BrokerId(2),
             broker_epoch: BrokerEpoch(2),
             fetch_offset: Offset(0),
+            synced_offset: None,
         };
         assert_violation(
             truncated().append(2, 0, 1, 8, AppendOrigin::Follower).verdict,

@@ -19,6 +19,7 @@ impl FaultBudget<'_> {
     /// lost unsynced bytes, at most `min.insync.replicas - 1` replicas may be catching up after an unclean shutdown
     /// (KIP-966). The controller cannot distinguish a killed process from a power loss, so both count; as long as no
     /// data was lost, any number may be killed. A corrupt replica counts as having lost data until it is re-replicated.
+    /// Unsynced bytes do not count if the ISR lies on one machine and has synced all committed records.
     ///
     /// `at_risk` lists the brokers that may crash at any time, each with whether that crash may lose future writes.
     pub fn may_crash(self, broker: BrokerId, power: bool, at_risk: &SortedMap<BrokerId, bool>) -> bool {
@@ -26,6 +27,24 @@ impl FaultBudget<'_> {
             return true;
         };
         node.replicas.keys().all(|tp| self.tolerates_crash(broker, *tp, power, at_risk))
+    }
+
+    /// Returns whether a machine with these nodes may lose power. That may take any number of a partition's replicas,
+    /// provided that its ISR has synced and none has lost data, or that it has a member elsewhere and none has failed.
+    pub fn may_lose_machine(self, nodes: &[BrokerId], at_risk: &SortedMap<BrokerId, bool>) -> bool {
+        let ledger = self.ledger;
+        let tolerates = |tp: TopicPartition| {
+            let Some(state) = ledger.metadata.image.partition(tp) else { return true };
+            let is_elsewhere = |member: &BrokerId| {
+                !nodes.contains(member)
+                    && !state.adding_replicas.contains(member)
+                    && ledger.replication().is_current(*member)
+            };
+            let all = self.others(BrokerId::NONE, tp, at_risk);
+            let has_synced = !all.lossy && ledger.machines().is_synced(tp);
+            has_synced || all.unclean.is_empty() && state.isr.iter().any(is_elsewhere)
+        };
+        ledger.setup.budget == Budget::Beyond || nodes.iter().all(|node| ledger.nodes.hosted_by(*node).all(tolerates))
     }
 
     /// The rule of [`Self::may_crash`] for one partition, whatever the budget.
@@ -37,8 +56,9 @@ impl FaultBudget<'_> {
         at_risk: &SortedMap<BrokerId, bool>,
     ) -> bool {
         let Some(own) = self.ledger.nodes.replica(broker, tp) else { return true };
-        let lossy = (power && (own.log_end_offset > own.synced || at_risk.get(&broker) == Some(&true)))
-            || own.lost_data
+        let needs_unsynced = || own.log_end_offset > own.synced && !self.ledger.machines().is_synced(tp);
+        let lossy = (power && (needs_unsynced() || at_risk.get(&broker) == Some(&true)))
+            || own.lost_needed_data
             || self.ledger.corruption.is_corrupt(broker, tp)
             || self.others(broker, tp, at_risk).lossy;
         !lossy || self.tolerates_lost_replica(broker, tp, at_risk)
@@ -163,7 +183,7 @@ impl FaultBudget<'_> {
             };
             let may_crash = risk.is_some() || node.has_unclean_start_ahead();
             others.unclean.extend((replica.unclean || may_crash || corrupt).then_some(*id));
-            others.lossy |= replica.lost_data || risk == Some(&true) || corrupt;
+            others.lossy |= replica.lost_needed_data || risk == Some(&true) || corrupt;
         }
         others
     }
@@ -288,6 +308,40 @@ mod tests {
         assert!(!may_lose_disk(1, &[1], &[], &[]), "a cancellation has left one complete replica");
         assert!(!may_lose_disk(1, &[1, 3], &[], &[3]), "a cancellation would delete the other one");
         assert!(may_lose_disk(2, &[1], &[], &[]) && may_lose_disk(3, &[1, 3], &[], &[3]));
+    }
+
+    #[test]
+    fn machine_may_lose_power_when_isr_has_synced_or_has_member_elsewhere() {
+        let committed = |machines: [&str; 3]| {
+            let fixture = Fixture::default().cluster().on_machines(&machines).lead(1, 0, 0);
+            let fixture = (1..=3).fold(fixture, |fixture, id| fixture.append(id, 0, 0, 7, AppendOrigin::Leader));
+            fixture.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3])
+        };
+        let may_lose = |fixture: Fixture, nodes: &[i32]| {
+            let nodes = Vec::from_iter(nodes.iter().copied().map(BrokerId));
+            fixture.ledger.budget().may_lose_machine(&nodes, &SortedMap::new())
+        };
+        assert!(may_lose(committed(["a", "a", "b"]), &[1, 2]));
+        let other_crashed = ClusterEvent::Crashed { broker: 3, power: false };
+        assert!(!may_lose(committed(["a", "a", "b"]).inject(other_crashed), &[1, 2]));
+        assert!(!may_lose(committed(["a", "a", "a"]).sync(1, 1).sync(2, 1), &[1, 2, 3]));
+        assert!(may_lose(committed(["a", "a", "a"]).sync(1, 1).sync(2, 1).sync(3, 1), &[1, 2, 3]));
+    }
+
+    #[test]
+    fn scripted_power_loss_excuses_no_loss_when_isr_on_one_machine_has_synced() {
+        let is_exposed = |synced_to| {
+            let scripted = ClusterEvent::Built { controllers: 3, budget: Budget::Beyond, replica_lag_ms: 1 };
+            let mut fixture = Fixture::default().cluster().inject(scripted).on_machines(&["a"; 3]).lead(1, 0, 0);
+            for id in 1..=3 {
+                let appended = fixture.append(id, 0, 0, 7, AppendOrigin::Leader);
+                fixture = appended.append(id, 1, 0, 8, AppendOrigin::Leader).sync(id, synced_to);
+            }
+            let fixture = fixture.high_watermark(1, 0, 1, &[1, 2, 3], &[1, 2, 3]);
+            let crash = |fixture: Fixture, broker| fixture.inject(ClusterEvent::Crashed { broker, power: true });
+            (1..=3).fold(fixture, crash).ledger.guarantees.is_exposed(orders())
+        };
+        assert_eq!([0, 1].map(is_exposed), [true, false]);
     }
 
     #[test]

@@ -73,6 +73,14 @@ impl Ledger {
     }
 
     fn crashed(&mut self, broker: BrokerId, has_lost_power: bool) {
+        let hosted = self.nodes.hosted_by(broker).filter(|_| has_lost_power);
+        let (synced, unsynced): (Vec<_>, Vec<_>) = hosted.partition(|tp| self.machines().is_synced(*tp));
+        if self.setup.budget != Budget::Beyond && !self.machines().neighbours_of(broker).is_empty() {
+            for tp in unsynced {
+                self.guarantees.rely_on_other_machine(tp);
+            }
+        }
+
         let node = self.nodes.node_mut(broker);
         for (tp, replica) in &node.replicas {
             // The log may have its corrupt batches again.
@@ -80,7 +88,7 @@ impl Ledger {
                 self.corruption.undo_removal(broker, *tp);
             }
         }
-        node.crashed(has_lost_power);
+        node.crashed(has_lost_power, &synced);
     }
 
     fn disk_changed(&mut self, broker: BrokerId, change: &DiskChange) {

@@ -58,9 +58,21 @@ impl Ledger {
             }
         }
 
-        if self.guarantees.is_exposed(tp) && self.replication().is_fully_replicated(tp) {
+        let relies_on_other_machine = self.guarantees.relies_on_other_machine(tp);
+        if relies_on_other_machine && !self.has_complete_candidate(tp) {
+            self.guarantees.give_up(tp);
+        }
+        if (relies_on_other_machine || self.guarantees.is_exposed(tp)) && self.replication().is_fully_replicated(tp) {
             self.guarantees.end_exposure(tp);
         }
+    }
+
+    /// Returns whether a replica that an election would wait for has lost nothing. A machine's power loss can take
+    /// `min.insync.replicas` copies at once, and the last one can drop out of the ISR before those are fenced.
+    fn has_complete_candidate(&self, tp: TopicPartition) -> bool {
+        let Some(state) = self.metadata.image.partition(tp) else { return true };
+        let is_complete = |id: &BrokerId| self.nodes.replica(*id, tp).is_none_or(|replica| !replica.lost_needed_data);
+        state.isr.iter().chain(&state.elr).chain(&state.last_known_elr).any(is_complete)
     }
 
     /// Ends the guarantee of the partitions for which a metadata record gives it up. `before` is the earlier image.

@@ -168,7 +168,8 @@ impl Explorer {
             Change::Elect | Change::Recover => id == ids[at],
             Change::Join | Change::Fence | Change::Crash => id != ids[at] && Some(id) == before.leader,
         };
-        let mut builder = ChangeBuilder::new(&before, config, &acceptable);
+        let image = metadata::image::Image::default();
+        let mut builder = ChangeBuilder::new(&image, &before, config, &acceptable);
         match change {
             Change::Join => builder.isr.push(ids[at]),
             Change::Fence | Change::Crash => builder.isr.retain(|id| *id != ids[at]),

@@ -7,6 +7,8 @@
 //! events, so these times are the earliest possible ones. The latest is when the leader appended the first record that the
 //! follower lacks, however often that has fetched since.
 //!
+//! A follower at the end of the log stays, unless it has not synced what a leader on its machine may require.
+//!
 //! The leader checks every half `replica.lag.time.max.ms`, so it may take one and a half times as long.
 
 use super::super::overdue;
@@ -26,6 +28,8 @@ use storage::event::{AppendOrigin, LogEvent};
 struct Fetch {
     broker_epoch: BrokerEpoch,
     offset: Offset,
+    /// Whether it reported that a part of its log is not synced.
+    is_unsynced: bool,
     leader_end_offset: Offset,
     /// The leader's monotonic clock, in milliseconds.
     at_ms: i64,
@@ -90,17 +94,28 @@ impl FollowerLags {
             AnyEvent::Log(LogEvent::Appended { last_offset, origin: AppendOrigin::Leader, .. }) => {
                 leader.appends.push((last_offset.plus(1), ledger.now));
             }
-            AnyEvent::Replica(ReplicaEvent::FollowerFetched { follower, broker_epoch, fetch_offset, .. }) => {
-                let leader_end_offset = leader.end_offset();
-                let fetch =
-                    Fetch { broker_epoch: *broker_epoch, offset: *fetch_offset, leader_end_offset, at_ms: now_ms() };
+            AnyEvent::Replica(ReplicaEvent::FollowerFetched {
+                follower,
+                broker_epoch,
+                fetch_offset,
+                synced_offset,
+                ..
+            }) => {
+                let fetch = Fetch {
+                    broker_epoch: *broker_epoch,
+                    offset: *fetch_offset,
+                    is_unsynced: synced_offset.is_some_and(|synced| synced < *fetch_offset),
+                    leader_end_offset: leader.end_offset(),
+                    at_ms: now_ms(),
+                };
                 leader.on_fetch(*follower, fetch, ledger.now);
             }
             AnyEvent::Replica(ReplicaEvent::IsrProposed { isr, proposed, .. }) => {
                 let lag_max_ms =
                     whole_millis(ledger.configs().broker_value(broker, broker_keys::REPLICA_LAG_TIME_MAX_MS));
+                let requires_sync = ledger.machines().must_sync(isr) || ledger.machines().may_sync_for_move(broker, tp);
                 for follower in isr.difference(proposed) {
-                    leader.check_removal(*follower, now_ms(), lag_max_ms as i64).map_err(|why| {
+                    leader.check_removal(*follower, requires_sync, now_ms(), lag_max_ms as i64).map_err(|why| {
                         format!("{tp}: leader {broker} removes follower {follower} from the ISR, although that {why}")
                     })?;
                 }
@@ -190,8 +205,15 @@ impl Leader {
         }
     }
 
-    fn check_removal(&self, follower: BrokerId, now_ms: i64, lag_max_ms: i64) -> Result<(), String> {
-        if self.fetches.get(&follower).is_some_and(|fetch| fetch.offset == self.end_offset()) {
+    fn check_removal(
+        &self,
+        follower: BrokerId,
+        requires_sync: bool,
+        now_ms: i64,
+        lag_max_ms: i64,
+    ) -> Result<(), String> {
+        let has_all = |fetch: &Fetch| fetch.offset == self.end_offset() && !(requires_sync && fetch.is_unsynced);
+        if self.fetches.get(&follower).is_some_and(has_all) {
             return Err("has its whole log".to_owned());
         }
         match self.caught_up_ms.get(&follower).map(|at_ms| now_ms - at_ms) {
@@ -241,6 +263,7 @@ mod tests {
             follower: BrokerId(3),
             broker_epoch: BrokerEpoch(2),
             fetch_offset: Offset(offset),
+            synced_offset: None,
         };
         fixture.replica(leader, fetched)
     }

@@ -16,6 +16,9 @@
 //! Nothing is due while the ISR is smaller than a `min.insync.replicas` that the leader may still go by, or while that
 //! applies to `flush.messages`. It is due once the leader has had the time to adopt a change of them. Nothing is due after a restore of the quorum, which takes back the metadata that a leader goes by.
 //!
+//! Where a leader may require syncs, only what each replica has synced, or has reported as synced, is due. That holds for
+//! an ISR on one machine, and for the rest of a leader epoch in which the partition was being reassigned.
+//!
 //! A leader must also propose to add an allowed follower that fetches at the end of the log (`Partition.maybeExpandIsr`).
 //! It may back off for a moment, so the check fails only if it ignores such fetches for a second. No event shows a
 //! rejection. So this is not required after a proposal until the ISR changes, nor for a follower that was proposed in vain.
@@ -36,10 +39,18 @@ use storage::event::{AppendOrigin, LogEvent};
 struct Follower {
     broker_epoch: BrokerEpoch,
     fetch_offset: Offset,
+    /// The part of its log that counts if the leader requires syncs.
+    synced_offset: Offset,
     /// The leader's log end offset at that fetch.
     leader_end_offset: Offset,
     /// The last fetch at which it had what the leader had at the fetch before, or has now.
     caught_up_at: SimTime,
+}
+
+impl Follower {
+    fn counted(&self, requires_sync: bool) -> Offset {
+        if requires_sync { self.synced_offset } else { self.fetch_offset }
+    }
 }
 
 /// An offset to which a leader had to advance its high watermark.
@@ -65,12 +76,16 @@ struct Leader {
     tp: TopicPartition,
     leader_epoch: LeaderEpoch,
     log_end_offset: Offset,
+    /// The end of its last sync in this leader epoch. After a crash, it does not know of all earlier ones.
+    synced_offset: Offset,
     high_watermark: Offset,
     /// Those that have fetched in this leader epoch.
     followers: SortedMap<BrokerId, Follower>,
     /// When the epoch began, or the ISR last changed. Until then, a member may have been caught up without a fetch.
     isr_changed_at: SimTime,
     due: Option<DueOffset>,
+    /// Whether it may have required syncs for a reassignment in this leader epoch.
+    has_synced_for_move: bool,
 
     /// Whether it has proposed an ISR since the last change.
     is_proposing: bool,
@@ -100,10 +115,12 @@ impl Leaders {
                 tp,
                 leader_epoch: *leader_epoch,
                 log_end_offset: *leader_epoch_start_offset,
+                synced_offset: Offset::ZERO,
                 high_watermark: *high_watermark,
                 followers: SortedMap::new(),
                 isr_changed_at: ledger.now,
                 due: None,
+                has_synced_for_move: false,
                 is_proposing: false,
                 proposed: SortedSet::new(),
                 joinable: SortedMap::new(),
@@ -122,6 +139,8 @@ impl Leaders {
 
 impl Leader {
     fn observe(&mut self, ledger: &Ledger, replica: &Replica, event: AnyEvent<'_>) -> Result<(), String> {
+        self.has_synced_for_move |= ledger.machines().may_sync_for_move(self.broker, self.tp);
+
         match event {
             AnyEvent::Replica(ReplicaEvent::HighWatermark { high_watermark, .. }) => {
                 self.high_watermark = *high_watermark;
@@ -132,6 +151,7 @@ impl Leader {
                 self.log_end_offset = last_offset.plus(1);
                 self.expect_high_watermark(ledger, replica);
             }
+            AnyEvent::Log(LogEvent::Synced { up_to, .. }) => self.synced_offset = *up_to,
             AnyEvent::Replica(ReplicaEvent::IsrProposed { isr, proposed, .. }) => {
                 self.is_proposing = true;
                 self.proposed.extend(proposed.iter().copied().filter(|id| !isr.contains(id)));
@@ -146,9 +166,20 @@ impl Leader {
                 self.joinable.clear();
                 self.expect_high_watermark(ledger, replica);
             }
-            AnyEvent::Replica(ReplicaEvent::FollowerFetched { follower, broker_epoch, fetch_offset, .. }) => {
+            AnyEvent::Replica(ReplicaEvent::FollowerFetched {
+                follower,
+                broker_epoch,
+                fetch_offset,
+                synced_offset,
+                ..
+            }) => {
                 self.check_high_watermark(ledger, replica)?;
-                let has_moved = self.record_fetch(*follower, *broker_epoch, *fetch_offset, ledger.now);
+                let previous = self.followers.get(follower).copied();
+                let current = self.record_fetch(*follower, *broker_epoch, (*fetch_offset, *synced_offset), ledger.now);
+                let has_moved = previous.is_none_or(|previous| {
+                    previous.fetch_offset != current.fetch_offset
+                        || previous.synced_offset != current.synced_offset && ledger.machines().must_sync(&replica.isr)
+                });
                 if has_moved {
                     self.expect_high_watermark(ledger, replica);
                 }
@@ -162,8 +193,14 @@ impl Leader {
         Ok(())
     }
 
-    /// Returns whether the fetch is at another offset than the follower's previous one.
-    fn record_fetch(&mut self, id: BrokerId, broker_epoch: BrokerEpoch, fetch_offset: Offset, now: SimTime) -> bool {
+    fn record_fetch(
+        &mut self,
+        id: BrokerId,
+        broker_epoch: BrokerEpoch,
+        (fetch_offset, synced_offset): (Offset, Option<Offset>),
+        now: SimTime,
+    ) -> Follower {
+        let synced_offset = synced_offset.map_or(fetch_offset, |synced| synced.min(fetch_offset));
         let leader_end_offset = self.log_end_offset;
         let previous = self.followers.get(&id).copied();
         let caught_up_at = if fetch_offset >= previous.map_or(leader_end_offset, |it| it.leader_end_offset) {
@@ -171,8 +208,13 @@ impl Leader {
         } else {
             previous.map_or(SimTime::START, |previous| previous.caught_up_at)
         };
-        self.followers.insert(id, Follower { broker_epoch, fetch_offset, leader_end_offset, caught_up_at });
-        previous.is_none_or(|previous| previous.fetch_offset != fetch_offset)
+        let follower = Follower { broker_epoch, fetch_offset, synced_offset, leader_end_offset, caught_up_at };
+        self.followers.insert(id, follower);
+        follower
+    }
+
+    fn may_require_sync(&self, ledger: &Ledger, replica: &Replica) -> bool {
+        ledger.machines().must_sync(&replica.isr) || self.has_synced_for_move
     }
 
     /// Returns whether the leader's metadata allows a follower into the ISR (KIP-841, KIP-858, KIP-903).
@@ -194,14 +236,16 @@ impl Leader {
     }
 
     fn expect_high_watermark(&mut self, ledger: &Ledger, replica: &Replica) {
-        let mut offset = self.log_end_offset;
+        let requires_sync = self.may_require_sync(ledger, replica);
+        let mut offset = if requires_sync { self.log_end_offset.min(self.synced_offset) } else { self.log_end_offset };
         for member in replica.maximal_isr.iter().filter(|member| **member != self.broker) {
-            let reached = self.followers.get(member).map_or(Offset::UNKNOWN, |follower| follower.fetch_offset);
+            let reached =
+                self.followers.get(member).map_or(Offset::UNKNOWN, |follower| follower.counted(requires_sync));
             offset = offset.min(reached);
         }
         for (id, follower) in self.followers.iter() {
-            if follower.fetch_offset < offset && self.may_be_joining(ledger, *id, follower) {
-                offset = follower.fetch_offset;
+            if follower.counted(requires_sync) < offset && self.may_be_joining(ledger, *id, follower) {
+                offset = follower.counted(requires_sync);
             }
         }
         let due = DueOffset { offset, at: ledger.now, check_after: ledger.now, isr_size: replica.isr.len() };
@@ -237,7 +281,8 @@ impl Leader {
             return;
         }
         let follower = *self.followers.get(&id).expect("the follower has just fetched");
-        if follower.fetch_offset == self.log_end_offset && self.is_eligible(ledger, id, follower.broker_epoch) {
+        let is_at_end = follower.counted(self.may_require_sync(ledger, replica)) == self.log_end_offset;
+        if is_at_end && self.is_eligible(ledger, id, follower.broker_epoch) {
             let (_, last_at) = self.joinable.entry(id).or_insert((ledger.now, ledger.now));
             *last_at = ledger.now;
         }
@@ -305,6 +350,7 @@ mod tests {
             follower: BrokerId(follower),
             broker_epoch: BrokerEpoch(i64::from(follower) - 1),
             fetch_offset: Offset(offset),
+            synced_offset: None,
         };
         fixture.replica(1, fetched)
     }

@@ -275,6 +275,8 @@ fn alter_isr(view: PartitionView<'_>, sender: BrokerId, proposal: &PartitionData
                 outcomes.push(Outcome::unchanged(ErrorCode::RequestTimedOut));
             }
             let mut transition = view.transition(Election::Automatic);
+            transition.is_target_synced =
+                difference(&old.isr, &isr).is_empty() && difference(&isr, &old.isr).is_empty();
             transition.target.isr = isr;
             transition.target.leader_recovery_state = recovery_state;
             let next = transition.result();

@@ -1,6 +1,7 @@
 //! Pure. The leader, the ELR and the epochs that follow from a new ISR or assignment (KIP-966, `PartitionChangeBuilder`).
 //!
-//! 1. A reassignment completes if all its target replicas are in the ISR (KAFKA-15665).
+//! 1. A reassignment completes if all its target replicas are in the ISR (KAFKA-15665). If it leaves them on one
+//!    machine, the leader must also report that they have synced, by proposing the unchanged ISR.
 //! 2. The candidates are the ISR or, if that is empty, the ELR. The leader stays if it is an available candidate.
 //!    Otherwise the first such replica in the assignment leads, or else the winner of an unclean election.
 //! 3. While the ISR is below its minimum size, the replicas that have left it form the ELR. Those that may have lost
@@ -73,7 +74,14 @@ impl<'a> PartitionView<'a> {
 
     /// Starts a transition that keeps the ISR and the assignment.
     pub fn transition(self, election: Election) -> Transition<'a> {
-        Transition { view: self, target: self.state.clone(), election, leaving: None, distrusted: None }
+        Transition {
+            view: self,
+            target: self.state.clone(),
+            election,
+            is_target_synced: false,
+            leaving: None,
+            distrusted: None,
+        }
     }
 
     /// Returns the state after a replica has gone out of service. Unless `is_trusted`, it may have lost records.
@@ -130,6 +138,7 @@ pub(super) struct Transition<'a> {
     /// The wanted ISR, assignment and recovery state.
     pub target: PartitionImage,
     election: Election,
+    pub is_target_synced: bool,
     /// A replica that cannot lead, although the image does not say so yet.
     leaving: Option<BrokerId>,
     distrusted: Option<BrokerId>,
@@ -176,7 +185,12 @@ impl Transition<'_> {
     fn complete_reassignment(&mut self) {
         let target = &mut self.target;
         let staying = difference(&target.replicas, &target.removing_replicas);
-        if staying.iter().all(|replica| target.isr.contains(replica)) {
+        let image = self.view.image;
+        let awaits_sync = !self.is_target_synced
+            && staying != target.replicas
+            && target.isr.iter().all(|member| image.broker(*member).is_some_and(|it| it.syncs_on_one_machine()))
+            && image.are_on_one_machine(staying.iter().copied());
+        if !awaits_sync && staying.iter().all(|replica| target.isr.contains(replica)) {
             target.isr.retain(|replica| staying.contains(replica));
             target.replicas = staying;
             target.adding_replicas.clear();
