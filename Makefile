@@ -40,7 +40,7 @@ IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 .PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
 	test-sim-clusters test-crates test-examples test-slow check check-format check-lints dist-image packages draft-release check-packages check-workflows \
 	check-production check-scripts check-installed check-chart check-docs check-alerts deny scenarios sweep score mutants interop conformance calibrate upgrade-test deb \
-	interop-searches book testkit bench bench-partitions bench-growth bench-cold-reads soak check-bench fmt fix bless verify clean
+	interop-searches book testkit bench bench-partitions bench-growth bench-cold-reads soak check-bench check-bench-lints fmt fix bless verify clean
 
 # A line that starts with `##@` is a heading, and the text after `##` describes a target.
 help:
@@ -195,8 +195,10 @@ check-scripts: ## Lint the Python, shell, Go and JavaScript that was added after
 check-docs:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --features auto-mutants --no-deps --quiet
 
-check-bench:
+check-bench-lints:
 	$(CARGO) clippy $(BENCH_BUILD) --all-targets --quiet -- -D warnings
+
+check-bench: check-bench-lints
 	$(CARGO) test $(BENCH_BUILD) --quiet
 
 check-alerts: ## Check the Prometheus alerting rules and run their tests; needs promtool

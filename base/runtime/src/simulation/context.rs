@@ -110,7 +110,7 @@ impl Simulation {
             run_id,
             now: Cell::new(0),
             time_limit: options.time_limit.map_or(u64::MAX, super::clock::nanos),
-            system_clock: SystemClock::current(),
+            system_clock: SystemClock::default(),
             wall_base: options.start_date_ms.unwrap_or_else(|| super::random::start_date_ms(seed)),
             current: Cell::default(),
             nodes: RefCell::default(),
