@@ -66,7 +66,13 @@ def listeners():
     return {it.laddr for it in sockets if it.status == psutil.CONN_LISTEN}
 
 
-def test_container_meets_faults_and_reaches_only_brokers_and_registry(container, port, check):
+def test_host_name_needs_address_or_login():
+    with pytest.raises(gregor_testkit.GregorError, match="without a login"):
+        gregor_testkit.start(1, advertised_host=HOST)
+
+
+def test_container_meets_faults_and_reaches_only_brokers_and_registry(container, port, check, monkeypatch):
+    monkeypatch.setenv("GREGOR_LISTEN_ADDRESS", container.gateway)
     with gregor_testkit.start(advertised_host=HOST, advertised_port=port) as cluster:
         orders = cluster.topic("orders", partitions=1)
         container("connect", {"bootstrap.servers": cluster.environment["ADVERTISED_BOOTSTRAP_SERVERS"]})

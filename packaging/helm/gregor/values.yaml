@@ -69,7 +69,7 @@ external:
   type: LoadBalancer
   # For each Service. {host} in a value stands for the host of its address.
   annotations: {}
-  # Required for load balancers unless clients must log in.
+  # Who reaches the load balancers. Clients must log in all the same.
   loadBalancerSourceRanges: []
   # existingSecret and clientAuth for this listener, if they differ from those in `tls`. An empty name turns TLS off.
   # The Secret needs ca.crt only for client certificates.

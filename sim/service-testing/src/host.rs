@@ -120,6 +120,11 @@ pub fn without_secrets(scenario: &Scenario) -> Scenario {
     scenario
 }
 
+/// Returns the variables that a rerun of the stored scenario needs, and that this environment lacks.
+pub fn missing_variables(scenario: &Scenario) -> Vec<String> {
+    Vec::from_iter(Secrets::take_from(&mut without_secrets(scenario), &environment()).into_missing())
+}
+
 fn environment() -> Variables {
     std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))

@@ -110,6 +110,15 @@ pub fn filtered_inputs(scenario: &Scenario, summary: &ServiceSummary) -> usize {
     scenario.input_count().saturating_sub(with_output.len())
 }
 
+/// Like [`filtered_inputs`], but if outputs lack ids, it counts how many fewer they are than the records of the input topics.
+fn inputs_without_output(scenario: &Scenario, summary: &ServiceSummary) -> usize {
+    let outputs = || summary.counts.values().flatten();
+    if scenario.produce_workloads().next().is_none() || !outputs().any(|(id, _)| crate::is_made_up(id)) {
+        return filtered_inputs(scenario, summary);
+    }
+    scenario.input_count().saturating_sub(outputs().map(|(_, count)| *count as usize).sum())
+}
+
 /// Fails a run without faults in which inputs have no output, unless the user has said that the service filters. Every
 /// other run is compared with such a run, and so would never miss those inputs.
 pub fn blame_dropped_inputs(scenario: &Scenario, outcome: &mut RunOutcome) {
@@ -120,7 +129,7 @@ pub fn blame_dropped_inputs(scenario: &Scenario, outcome: &mut RunOutcome) {
     if service.filters || service.expected.is_some() || service.takes_submissions() {
         return;
     }
-    let dropped = outcome.service.as_ref().map_or(0, |summary| filtered_inputs(scenario, summary));
+    let dropped = outcome.service.as_ref().map_or(0, |summary| inputs_without_output(scenario, summary));
     if dropped > 0 {
         outcome.failure = Some(unusable(format!(
             "{LOSES_WITHOUT_FAULT}: there is no output for {dropped} of {}. If it drops them on purpose, write \

@@ -78,6 +78,11 @@ impl Secrets {
         Err(format!("its scenario stores no passwords, and takes such values from the environment: set {names}"))
     }
 
+    /// Returns the variables that the scenario refers to, and that are not set.
+    pub fn into_missing(self) -> SortedSet<String> {
+        self.missing
+    }
+
     /// Returns a text with the values in place of their references.
     pub fn reveal(&self, text: &str) -> String {
         let mut revealed = String::new();
@@ -128,6 +133,11 @@ fn split_at_reference(text: &str) -> Option<(&str, &str, &str)> {
         // `${env:NAME}` belongs to the service, as in Kafka's config providers and in Log4j.
         (is_variable_name(name) && !text[..start].ends_with('$')).then_some((&text[..start], name, after))
     })
+}
+
+/// Returns whether a word is the `UID:GID` of `docker run --user`.
+fn is_user_id(word: &str) -> bool {
+    word.chars().all(|symbol| symbol.is_ascii_digit() || symbol == ':')
 }
 
 fn commands_of(service: &mut ServiceWorkload) -> [&mut Vec<String>; 6] {
@@ -237,6 +247,11 @@ impl Taker<'_> {
                     && !has_placeholder(word) =>
                 {
                     self.keep_password(UNNAMED, word)
+                }
+                _ if ["-u", "--user"].contains(&previous.as_str()) && word.contains(':') && !is_user_id(word) => {
+                    let mut login = word.clone();
+                    self.take_after_colon(&mut login, |_| UNNAMED.to_owned());
+                    login
                 }
                 _ => {
                     let is_script = follows_option && !previous.starts_with("--") && previous.ends_with('c');

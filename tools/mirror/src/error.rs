@@ -174,7 +174,7 @@ pub enum MirrorError {
     /// This mirror inherits a lower `min.insync.replicas` than that of its source, which is the number.
     #[error(
         "the mirror {0} has a lower min.insync.replicas than its source: run `gregor config set min.insync.replicas={1} \
-         --topic {0}`, or set the value that you want in that way"
+         --topic {0}` on the target, or set the value that you want in that way"
     )]
     LowerMinIsr(String, i16),
     /// All checks have passed, and the promotion itself has failed. After any other error, nothing is promoted.

@@ -258,7 +258,7 @@ impl Mirror {
                 let missing = configs.missing_in(&target.configs).join(" ");
                 if !missing.is_empty() {
                     let command = format!("gregor config set {missing} --topic {}", topic.target);
-                    self.note(format!("the configs of a mirror differ: to copy them, run `{command}`"));
+                    self.note(format!("the configs of a mirror differ: to copy them, run `{command}` on the target"));
                 }
             }
             self.note_other_replica_count(&topic);

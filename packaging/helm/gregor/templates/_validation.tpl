@@ -38,13 +38,9 @@ controllers={{ .Values.controllers }},clusterId={{ include "gregor.clusterId" . 
 {{- fail (printf "Kubernetes does not understand the persistence.size %s: write it like 100Gi" .Values.persistence.size) -}}
 {{- end -}}
 
-{{- /* A cloud gives a load balancer a public address by default, and a node port is open on all addresses of all nodes. */ -}}
-{{- if and .Values.external.addresses (not (include "gregor.hasLogin" $external)) -}}
-{{- if and (eq .Values.external.type "LoadBalancer") (not .Values.external.loadBalancerSourceRanges) -}}
-{{- fail "the load balancers would admit anyone: set external.sasl.existingSecret, or external.loadBalancerSourceRanges" -}}
-{{- else if eq .Values.external.type "NodePort" -}}
-{{- fail "the node ports would admit anyone: set external.sasl.existingSecret" -}}
-{{- end -}}
+{{- /* Source ranges would not be enough: they limit neither the node ports of a load balancer, nor other pods. */ -}}
+{{- if and .Values.external.addresses (not (include "gregor.hasLogin" $external)) (ne .Values.external.type "ClusterIP") -}}
+{{- fail "the external listener would admit anyone: set external.sasl.existingSecret" -}}
 {{- end -}}
 
 {{- if and .Values.external.loadBalancerSourceRanges (ne .Values.external.type "LoadBalancer") -}}

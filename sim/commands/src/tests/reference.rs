@@ -198,7 +198,7 @@ fn reference_has_commands_of_both_programs_but_no_hidden_one() {
     assert!(text.contains("### gregor topic create\n") && text.contains("### gregor sim run\n"));
     assert!(text.contains("# gregor sim selftest sweep\n") && !text.contains("# gregor sim watchdog"));
     assert_eq!(text.matches("| `--log <FILTER>` |").count(), 1);
-    assert!(text.contains("(#common-options): `--bootstrap`, `--command-config`, `--output`, `--wait`\n"));
+    assert!(text.contains("(#common-options): `--bootstrap`, `--command-config`, `--output`, `--profile`, `--wait`\n"));
 }
 
 #[test]

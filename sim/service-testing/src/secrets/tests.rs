@@ -5,7 +5,8 @@ fn variables(pairs: &[(&str, &str)]) -> Variables {
 }
 
 fn scenario_with(keys: &str) -> Scenario {
-    let text = format!("title = 't'\nduration = '9s'\n[[workload]]\nkind = 'service'\nwebhook = true\n{keys}");
+    let text = format!("title = 't'\nduration = '9s'\ntopic = [{{ name = 'out' }}]\n");
+    let text = format!("{text}[[workload]]\nkind = 'service'\nwebhook = true\n{keys}");
     Scenario::parse(&text).unwrap()
 }
 
@@ -52,6 +53,17 @@ fn passwords_in_arguments_and_scripts_become_references() {
         (&["sh", "-c", "x \"password=\\\"a\\\"\" 'pg://u:a@h'"], "sh -c x \"password=\\\"#\\\"\" 'pg://u:#@h'"),
         (&["sh", "-c", "PGPASSWORD=$OTHER psql pg://u:${P}@h"], "sh -c PGPASSWORD=$OTHER psql pg://u:${P}@h"),
         (&["x", "password=${env:OWN}", "--password-file", "f"], "x password=${env:OWN} --password-file f"),
+        (&["x", "--dsn", "app:pw@tcp(db:1)/shop", "--db-pass", "pw"], "x --dsn app:#@tcp(db:1)/shop --db-pass #"),
+        (
+            &["x", "Host=a;Pwd=pw", "pg://u:pw@h/db?by=a@b", "-u", "ann:pw"],
+            "x Host=a;Pwd=# pg://u:#@h/db?by=a@b -u ann:#",
+        ),
+        (&["x", "pg://u:p/w@h/db", "http://h:1/a@b"], "x pg://u:#@h/db http://h:1/a@b"),
+        (
+            &["sh", "-c", "DB_PASS=pw A_KEY=pw x --password 'pw' -u ann:pw"],
+            "sh -c DB_PASS=# A_KEY=# x --password '#' -u ann:#",
+        ),
+        (&["docker", "-u", "1:1", "--bypass", "a", "shop:1@sha256:0a"], "docker -u 1:1 --bypass a shop:1@sha256:0a"),
         (&["x", "mysql://root:@db", "pg://ann@db:5432"], "x mysql://root:@db pg://ann@db:5432"),
     ] {
         assert_eq!(stored(words, &[]), expected.replace('#', "{env:GREGOR_PASSWORD}"));

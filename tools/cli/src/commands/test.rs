@@ -65,7 +65,7 @@ pub struct TestArgs {
     /// Also serve the brokers from PORT up, and the schema registry just below it, at HOST or else at localhost
     #[arg(long, value_name = "PORT", conflicts_with = "no_faults", value_parser = clap::value_parser!(u16).range(2..))]
     advertised_port: Option<u16>,
-    /// IP address that serves HOST (default: $GREGOR_LISTEN_ADDRESS, or HOST if that is an address, or 0.0.0.0)
+    /// IP address that serves HOST (default: $GREGOR_LISTEN_ADDRESS, or HOST if that is an address, or with --sasl 0.0.0.0)
     #[arg(long, value_name = "IP")]
     listen_address: Option<IpAddr>,
     /// Instead of running a command, print the cluster as one line of JSON, and stay until standard input ends
@@ -126,8 +126,12 @@ impl TestArgs {
             (given, _) => given,
         };
         let external = ExternalListener::new(host, self.advertised_port, interface)?;
-        if external.is_on_all_interfaces() && interface.is_none() {
-            eprintln!("note: other hosts can reach the brokers and the schema registry: --listen-address limits that");
+        if external.is_on_all_interfaces() && interface.is_none() && plan.security.sasl.is_none() {
+            return Err(CliError::usage(format!(
+                "any host could reach the brokers at {host} without a login: add --sasl, or choose the address with \
+                 --listen-address or {LISTEN_VARIABLE}, such as 172.17.0.1 for Docker on Linux, 127.0.0.1 for Docker \
+                 Desktop, or 0.0.0.0 for all"
+            )));
         }
         Ok(ClusterPlan { external: Some(external), ..plan })
     }

@@ -54,7 +54,7 @@ fn node_behind_proxy_has_no_tls_and_advertises_ports_of_proxy() {
     let first = properties(&cluster, 1);
     let last = properties(&cluster, 4);
     let port = cluster.nodes[0].controller_port;
-    let protocols = "SASL_PLAINTEXT:SASL_PLAINTEXT,REPLICATION:PLAINTEXT,CONTROLLER:PLAINTEXT";
+    let protocols = "SASL_PLAINTEXT:SASL_PLAINTEXT,REPLICATION:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT";
     assert_eq!(first["listener.security.protocol.map"], protocols);
     assert!(first["advertised.listeners"].ends_with(&format!("CONTROLLER://127.0.0.1:{port}")), "{first:?}");
     assert!(first["listeners"].ends_with(&format!("CONTROLLER://127.0.0.1:{}", port + 4)), "{first:?}");

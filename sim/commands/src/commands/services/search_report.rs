@@ -75,6 +75,10 @@ fn next_steps(round: &SearchedRound) -> String {
         };
     }
     text += &format!("rerun:  gregor sim run {quoted} --repeat 5\n");
+    let missing = service_testing::missing_variables(&round.scenario);
+    if !missing.is_empty() {
+        text += &format!("To shrink or rerun it, export {}: the directory has no such values.\n", missing.join(", "));
+    }
     text
 }
 

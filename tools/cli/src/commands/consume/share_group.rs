@@ -57,11 +57,8 @@ impl ConsumeArgs {
     }
 
     /// Refuses to print aborted records that the user has not asked for. A member cannot leave them out by itself,
-    /// because the broker does not mark what it delivers.
+    /// because the broker does not mark what it delivers. The topic's first transaction can begin at any time.
     async fn check_isolation(&self, session: &Session, group: &str) -> Result<(), CliError> {
-        if self.isolation.is_some() || !delivers_aborted_records(session, group).await {
-            return Ok(());
-        }
         let topic = session.cluster.topic(&self.topic, session.timeout).await?;
         let partitions = topic.partitions.keys().map(|index| PartitionName::new(&self.topic, *index)).collect();
         let described = session.admin.describe_producers(&partitions, None).await?;
@@ -96,7 +93,10 @@ impl ConsumeArgs {
             AcknowledgeArg::Reject => AcknowledgeType::Reject,
         };
         let state = session.watch(self.dependency(), self.share_partitions(session, group)).await?;
-        session.watch(self.dependency(), Box::pin(self.check_isolation(session, group))).await?;
+        let may_get_aborted = self.isolation.is_none() && Box::pin(delivers_aborted_records(session, group)).await;
+        if may_get_aborted {
+            session.watch(self.dependency(), Box::pin(self.check_isolation(session, group))).await?;
+        }
         let mut printer = RecordPrinter::new(self, session, None)?;
         let options = ShareReader::options(group, self.max_records.is_some());
         let reader = ShareReader::new(session.cluster.clone(), options, &self.topic, kind);
@@ -116,6 +116,9 @@ impl ConsumeArgs {
                 is_served.set(!records.is_empty() || assignment.iter().all(|tp| has_connection(session, tp)));
                 if !records.is_empty() {
                     has_delivered.set(true);
+                    if may_get_aborted {
+                        Box::pin(self.check_isolation(session, group)).await?;
+                    }
                 }
                 printer.print_deliveries(&records)?;
                 reader.acknowledge(&records).await?;

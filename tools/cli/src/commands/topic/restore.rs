@@ -63,8 +63,8 @@ struct StoredTopic {
     has_gap: bool,
     leader_epoch_max: LeaderEpoch,
     bytes: u64,
-    /// `None` if there are no records.
-    largest_timestamp: Option<WallMillis>,
+    /// The time from which the retention of the oldest object counts, or `None` if there are no records.
+    oldest_object_at: Option<WallMillis>,
 }
 
 impl RestoreArgs {
@@ -136,7 +136,7 @@ fn choose<'a>(name: &str, candidates: &'a [StoredTopic]) -> Result<&'a StoredTop
     Err(CliError::new(format!("cannot restore {name}: {reason}")))
 }
 
-/// Fails if the topic's old `retention.ms` would delete all that is restored.
+/// Fails if the topic's old `retention.ms` would delete some of what is restored.
 fn check_retention(topic: &StoredTopic, overrides: &[(String, String)], now: WallMillis) -> Result<(), CliError> {
     let key = topic_keys::RETENTION_MS.name();
     if overrides.iter().any(|(name, _)| name == key) {
@@ -144,10 +144,11 @@ fn check_retention(topic: &StoredTopic, overrides: &[(String, String)], now: Wal
     }
     if let Some((_, value)) = topic.configs.iter().find(|(name, _)| name == key)
         && let Ok(retention_ms @ 0..) = value.parse::<i64>()
-        && topic.largest_timestamp.is_some_and(|largest| now.0.saturating_sub(largest.0) > retention_ms)
+        && topic.oldest_object_at.is_some_and(|oldest| now.0.saturating_sub(oldest.0) > retention_ms)
     {
         return Err(CliError::new(format!(
-            "cannot restore {}: {key}={value} would delete all its records at once: add --config {key}=-1",
+            "cannot restore {}: {key}={value} would delete records at once: add --config {key}=-1 to keep them, or --config \
+             {key}={value}",
             topic.name
         )));
     }
@@ -248,13 +249,13 @@ async fn read_topic(store: &ObjectStore, folder: TopicFolder) -> Result<Option<S
         has_gap: false,
         leader_epoch_max: LeaderEpoch(0),
         bytes: 0,
-        largest_timestamp: None,
+        oldest_object_at: None,
     };
 
     let mut next = Some(first);
     while let Some(manifest) = next {
-        let largest_timestamp = manifest.objects.iter().map(|object| object.largest_timestamp).max();
-        topic.largest_timestamp = topic.largest_timestamp.max(largest_timestamp);
+        let first_object_at = manifest.objects.first().map(|object| object.largest_timestamp);
+        topic.oldest_object_at = topic.oldest_object_at.into_iter().chain(first_object_at).min();
         topic.manifest_count += 1;
         topic.partition_count = topic.partition_count.max(manifest.topic.partition_count);
         topic.leader_epoch_max = topic.leader_epoch_max.max(manifest.leader_epoch);
