@@ -53,7 +53,7 @@ pub fn exit_code(health: &ClusterHealth) -> ExitCode {
 pub fn print_verdict(health: &ClusterHealth) {
     let problems = health.problems();
     for Problem { severity, message, .. } in &problems {
-        println!("{}: {message}", severity.name());
+        println!("{}: {}", severity.name(), crate::advice::with_connection(message.to_string()));
     }
     if problems.is_empty() {
         let partitions: usize = health.topics.values().map(|topic| topic.partitions.len()).sum();

@@ -6,6 +6,7 @@
 pub mod terminal;
 
 mod acls;
+pub mod advice;
 mod allocator;
 mod cgroup;
 mod client_config;

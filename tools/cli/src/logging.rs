@@ -206,6 +206,7 @@ pub fn announce(level: Level, message: &str) {
 
 /// Like [`announce`], for a message that is laid out in lines.
 pub(crate) fn announce_lines(level: Level, message: &str) {
+    let message = crate::advice::with_connection(message.to_owned());
     if IS_JSON.get().is_none() {
         write_line(format!("{}{message}\n", protocol::wording::ERROR_PREFIX).as_bytes());
         return;

@@ -34,7 +34,7 @@ macro_rules! println {
 #[macro_export]
 macro_rules! eprintln {
     () => { ::std::eprintln!() };
-    ($($arguments:tt)+) => { ::std::eprintln!("{}", $crate::format_lines!($($arguments)+)) };
+    ($($arguments:tt)+) => { ::std::eprintln!("{}", $crate::advice::with_connection($crate::format_lines!($($arguments)+))) };
 }
 
 /// Prints a block of lines to standard output. No value can steer the terminal.

@@ -117,7 +117,8 @@ pub const ALL: &[Canary] = &[
     Canary {
         name: "watch",
         about: "the wake-up order of tokio's watch channel",
-        contained: cfg!(madsim),
+        // Each task's wake-up has its own random delay, whatever the order of the calls.
+        contained: true,
         leak: || Box::pin(watch_wake_order()),
     },
     Canary {

@@ -110,8 +110,12 @@ impl BootstrapArgs {
         let Some((named, file)) = named else { return self.unnamed_target(local?) };
 
         let local = local.ok().flatten();
-        if let Some(notice) = named.admit(intent, project_cluster(local.as_ref()).as_ref())? {
+        let project = project_cluster(local.as_ref());
+        if let Some(notice) = named.admit(intent, project.as_ref())? {
             announce(tracing::Level::INFO, &notice);
+        }
+        if let Some(options) = named.options_to_repeat(self.command_config.as_deref(), project.as_ref()) {
+            crate::advice::repeat_connection(options);
         }
         let local = local.filter(|local| named.servers.iter().any(|server| is_among(server, &local.bootstrap())));
         let options = client_options(named.servers, file.as_deref())?;

@@ -52,7 +52,7 @@ impl DoctorArgs {
             OutputFormat::Table => {
                 health::print_verdict(&health);
                 for warning in warnings {
-                    println!("warning: {warning}");
+                    println!("warning: {}", crate::advice::with_connection(warning.to_string()));
                 }
                 // Otherwise the verdict has named every address.
                 if !health.brokers.is_empty() {

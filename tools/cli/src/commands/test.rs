@@ -128,7 +128,7 @@ impl TestArgs {
         let external = ExternalListener::new(host, self.advertised_port, interface)?;
         if external.is_on_all_interfaces() && interface.is_none() && plan.security.sasl.is_none() {
             return Err(CliError::usage(format!(
-                "any host could reach the brokers at {host} without a login: add --sasl, or choose the address with \
+                "any host could reach the brokers at {host} without a login: add --sasl scram, or choose the address with \
                  --listen-address or {LISTEN_VARIABLE}, such as 172.17.0.1 for Docker on Linux, 127.0.0.1 for Docker \
                  Desktop, or 0.0.0.0 for all"
             )));

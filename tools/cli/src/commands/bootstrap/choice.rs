@@ -8,7 +8,7 @@ use administration::{
     health::{AddressOrigin, is_same_address, loopback_port},
     shell::{option, quote_path},
 };
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use supervisor::DIRECTORY_VARIABLE;
 
 pub(super) const OWN_VARIABLE: &str = "GREGOR_BOOTSTRAP";
@@ -107,6 +107,20 @@ impl NamedServers {
                 project.way_to_choose()
             ))),
         }
+    }
+
+    /// Returns the options of the command line without which a further command would reach another cluster.
+    pub(super) fn options_to_repeat(&self, file: Option<&Path>, project: Option<&ProjectCluster>) -> Option<String> {
+        let servers = match &self.source {
+            ServerSource::ProfileOption(name) => Some(option("--profile", name)),
+            ServerSource::BootstrapOption if project.is_some() || !self.is_given_as_local() => {
+                Some(option("--bootstrap", &self.servers.join(",")))
+            }
+            ServerSource::FileOption => None,
+            _ => return None,
+        };
+        let file = file.map(|file| option("--command-config", &file.to_string_lossy()));
+        Some(Vec::from_iter(servers.into_iter().chain(file)).join(" "))
     }
 
     /// For a setting that the user may have forgotten, returns the option that confirms it and the command that removes

@@ -282,7 +282,7 @@ impl StartArgs {
         println!("\nbootstrap servers  {}", cluster.bootstrap().join(","));
         let control = supervisor::without_password(&cluster.control_address().unwrap_or_default());
         match cluster.security().flags.sasl {
-            Some(_) => println!("control API        {control} (-o json shows it with its password)"),
+            Some(_) => println!("control API        {control} (`gregor cluster start -o json` has its password)"),
             None => println!("control API        {control}"),
         }
         if let Some(address) = cluster.console_address() {
