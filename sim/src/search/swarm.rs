@@ -22,6 +22,7 @@ mod draws;
 mod features;
 mod given;
 mod libraries;
+mod machines;
 mod senders;
 mod shares;
 mod tiering;
@@ -79,6 +80,7 @@ pub fn scenario(seed: u64) -> Scenario {
     let end_ms = millis(scenario.duration) - QUIET_MS;
     timeline::extend(draws, &actions::choose(draws, &scenario), count, end_ms, &mut scenario);
     tiering::add(draws, end_ms, &mut scenario);
+    machines::add(draws, end_ms, &mut scenario);
     deployments::add(draws, end_ms, &mut scenario);
     transactions::draw_isolation_levels(draws, &mut scenario);
     libraries::add(draws, &mut scenario);

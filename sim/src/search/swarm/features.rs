@@ -8,7 +8,7 @@ use super::{
     configs::ratios,
     millis, shares, transactions,
 };
-use metadata::{config::broker_keys, image::METADATA_VERSION_RANGE};
+use metadata::image::METADATA_VERSION_RANGE;
 use scenario::{
     ClientSettings, ConsumeWorkload, DeliverySemantics, GroupWorkload,
     InternalKind::{self, *},
@@ -16,8 +16,6 @@ use scenario::{
     Workload,
     WorkloadKind::{Consume, Group, Internal, Pipeline, Produce, Share, Transact},
 };
-
-const SINGLE_MACHINE_SYNC: &str = broker_keys::GREGOR_SINGLE_MACHINE_SYNC_ENABLE.name();
 
 /// Changes a scenario, with draws of its own.
 type Feature = fn(&KeyedRng, &mut Scenario);
@@ -61,8 +59,6 @@ const FEATURES: &[(&str, u64, (Focus, u64), Feature)] = &[
     ("compaction", 15, (Storage, 55), compaction),
     ("retention", 6, (Storage, 35), retention),
     ("flush", 6, (Storage, 18), flush),
-    ("single-machine-sync", 75, (Replication, 85), |_, it| it.cluster.properties.set(SINGLE_MACHINE_SYNC, true)),
-    ("shared-machine", 8, (Replication, 25), shared_machine),
     ("log-directories", 6, (Storage, 55), log_directories),
     ("follower-fetching", 6, (Replication, 25), follower_fetching),
     ("secured", 6, (Quorum, 10), secured),
@@ -455,17 +451,6 @@ fn flush(draws: &KeyedRng, scenario: &mut Scenario) {
         properties.set("flush.ms", draws.log_between("interval", 0, 100, 1_000));
     }
     add_consumers(scenario, 1);
-}
-
-/// Puts two or more of the brokers on one machine, often all of them.
-fn shared_machine(draws: &KeyedRng, scenario: &mut Scenario) {
-    let cluster = &mut scenario.cluster;
-    cluster.properties.set(SINGLE_MACHINE_SYNC, true);
-    let brokers = cluster.brokers as u64;
-    let sharing = if draws.chance("all", 0, 40) { brokers } else { draws.between("count", 0, brokers.min(2), brokers) };
-    for id in 1..=sharing {
-        cluster.node_properties.entry(id.to_string()).or_default().set(broker_keys::GREGOR_MACHINE_ID.name(), "shared");
-    }
 }
 
 /// Gives each broker several disks. A move between them may be hardly faster than the producers.
