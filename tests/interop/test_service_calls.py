@@ -269,7 +269,7 @@ def test_password_stays_out_of_the_run_directory(sim, postgres, monkeypatch):
     assert [path.name for path in folder.iterdir() if b"sesame" in path.read_bytes()] == []
     sim.assert_replays(folder)
 
-    assert "set GREGOR_DATABASE_PASSWORD" in "".join(sim.run("run", folder, exits=(UNUSABLE,)))
+    assert "set GREGOR_DATABASE_PASSWORD" in " ".join("".join(sim.run("run", folder, exits=(UNUSABLE,))).split())
     monkeypatch.setenv("GREGOR_DATABASE_PASSWORD", "sesame")
     sim.run("run", folder, exits=(FAILED,))
 

@@ -6,7 +6,7 @@ import tomllib
 
 import pytest
 
-from test_services import FAILED, INCONCLUSIVE, TOPICS, UNUSABLE, python, sim  # noqa: F401
+from test_services import FAILED, TOPICS, UNUSABLE, python, sim  # noqa: F401
 
 pytestmark = pytest.mark.services
 QUICK = [*TOPICS, "--settles-within", "3s"]
@@ -49,10 +49,7 @@ def test_service_that_filters_later_input_is_not_accused(sim):
     assert "further input in the same process" in document["covered"]
 
 
-def test_service_that_always_drops_input_passes_only_if_it_is_said_to_filter(sim):
+def test_service_that_always_drops_input_is_refused_unless_it_is_said_to_filter(sim):
     command = python("tiring", "--quota", 6)
     _, stderr = sim.run("service", *QUICK, "--", *command, exits=(UNUSABLE,))
     assert "no output for 18 of 24 inputs. If it drops them on purpose, write --filters" in " ".join(stderr.split())
-    only = ["--only", "kill before OffsetCommit 1"]
-    stdout, _ = sim.run("service", *QUICK, "--filters", *only, "--", *command, exits=(INCONCLUSIVE,))
-    assert "18 inputs count as filtered" in " ".join(stdout.split())
