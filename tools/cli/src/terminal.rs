@@ -6,7 +6,7 @@
 //! |---|---|---|---|
 //! | A sentence | `println!`, `eprintln!` | Escaped | Escaped |
 //! | A block that is laid out already, such as a table | `print!`, `eprint!` | Kept | Escaped |
-//! | Data, such as records | [`DataOutput`] | Kept | Escaped on a terminal, and kept in a pipe or a file |
+//! | Data, such as records | `DataOutput` | Kept | Escaped on a terminal, and kept in a pipe or a file |
 //!
 //! `format_lines!` lays out a block from sentences.
 

@@ -92,11 +92,11 @@ fn rerun_names_each_variable_that_it_lacks() {
 fn masks_hide_values_and_inherited_passwords_but_no_ids() {
     let mut scenario =
         scenario_with("command = ['env', 'URL=redis://app:p%40ss-word@db', 'N=1', 'P=ord-2027', 'F=10000001', 'x']");
-    let environment = variables(&[("PGPASSWORD", "own"), ("API_TOKEN", "t0ken"), ("HOME", "/home/ann")]);
+    let environment = variables(&[("PGPASSWORD", "own"), ("API_TOKEN", "t0ken"), ("SHELL", "/bin/bash")]);
     let masks = Secrets::take_from(&mut scenario, &environment).masks(&environment);
 
-    let log = "1 redis://app:p%40ss-word@db, xp@ss-wordé pg://u:own@h own t0ken t0kens /home/ann";
-    let hidden = "1 {env:URL}, x{env:URL}é pg://u:{env:PGPASSWORD}@h own {env:API_TOKEN} t0kens /home/ann";
+    let log = "1 redis://app:p%40ss-word@db, xp@ss-wordé pg://u:own@h own t0ken t0kens /bin/bash";
+    let hidden = "1 {env:URL}, x{env:URL}é pg://u:{env:PGPASSWORD}@h own {env:API_TOKEN} t0kens /bin/bash";
     assert_eq!(masks.hide_in_log(log), hidden);
     assert_eq!(masks.hide_in_output("ord-2027-1 10000001 p@ss-word"), "ord-2027-1 10000001 {env:URL}");
 }

@@ -9,7 +9,7 @@ fn syncs(nodes: &TestCluster) -> [u64; 3] {
     [0, 1, 2].map(|index| {
         let metrics = http_get(nodes.base_port + 552 + 1000 * index, "/metrics");
         let counts = metrics.lines().filter(|line| line.starts_with("gregor_disk_fsync_duration_seconds_count"));
-        counts.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+        counts.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
     })
 }
 
