@@ -93,13 +93,17 @@ impl SetupArgs {
             ("gregor" | UNSYNCED | JBOD, _) => (text, Program::Gregor(self.gregor.clone())),
             ("kafka", _) => (text, Program::Kafka),
             ("ideal", _) => (text, Program::Ideal),
-            _ => bail!("unknown target {text}: write ideal, kafka, gregor, unsynced, jbod, or NAME=FILE for another build"),
+            _ => bail!(
+                "unknown target {text}: write ideal, kafka, gregor, unsynced, jbod, or NAME=FILE for another build"
+            ),
         };
         let is_word = !name.is_empty() && name.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it));
         ensure!(is_word, "invalid target {text}: write a name of letters, digits, '-', '_' and '.'");
         let log_directories = if name == JBOD { 2 } else { 1 };
         let syncs = match program {
-            Program::Gregor(_) if name != UNSYNCED => "with its defaults, every replica syncs a record before its commit",
+            Program::Gregor(_) if name != UNSYNCED => {
+                "with its defaults, every replica syncs a record before its commit"
+            }
             _ => "it syncs only with flush.messages=1",
         };
         let version = format!("{}; {syncs}", program.version()?);

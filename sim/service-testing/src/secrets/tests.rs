@@ -5,8 +5,8 @@ fn variables(pairs: &[(&str, &str)]) -> Variables {
 }
 
 fn scenario_with(keys: &str) -> Scenario {
-    let text = format!("title = 't'\nduration = '9s'\ntopic = [{{ name = 'out' }}]\n");
-    let text = format!("{text}[[workload]]\nkind = 'service'\nwebhook = true\n{keys}");
+    let start = "title = 't'\nduration = '9s'\ntopic = [{ name = 'out' }]\n";
+    let text = format!("{start}[[workload]]\nkind = 'service'\nwebhook = true\n{keys}");
     Scenario::parse(&text).unwrap()
 }
 
