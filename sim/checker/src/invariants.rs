@@ -6,12 +6,25 @@
 use crate::{
     event::observed::{AnyEvent, EventKind, ObservedEvent},
     ledger::Ledger,
-    time::{SimTime, in_seconds},
 };
 use collections::SortedMap;
 use history::{outcomes::RecordRemoval, transactions::AnomalyKind};
 use protocol::api::{API_TABLE, ApiKey};
-use std::fmt;
+
+/// Builds a [`Failure`] from a variant or a constructor of [`Entity`](crate::ledger::Entity), and the arguments of `format!`.
+macro_rules! failure {
+    ($entity:ident $(($($part:expr),*))?, $($message:tt)+) => {
+        $crate::invariants::Failure {
+            message: format!($($message)+),
+            entity: $crate::ledger::Entity::$entity $(($($part),*))?,
+        }
+    };
+}
+
+/// Like `failure!`, as a [`Verdict`].
+macro_rules! fail {
+    ($($arguments:tt)+) => { Err(failure!($($arguments)+)) };
+}
 
 #[cfg(test)]
 mod audit;
@@ -32,12 +45,15 @@ mod shares;
 mod storage;
 mod tiering;
 mod transactions;
+mod violation;
 
 pub use liveness::settles::INVARIANT as SETTLES;
 pub use transactions::no_hanging_transactions::INVARIANT as NO_HANGING_TRANSACTIONS;
+pub use violation::{Subject, Violation};
 
 use checks::{Check, CheckSource};
 use exemption_scope::ExemptionScope;
+use violation::{Failure, Verdict};
 
 /// A property of the cluster that holds in every run, except for the data that its faults have destroyed.
 #[derive(Clone, Copy)]
@@ -122,28 +138,6 @@ pub struct RunEnd {
     pub unsettled: Option<String>,
     /// Whether the final drain read every partition to its end.
     pub drained: bool,
-}
-
-/// An invariant violation.
-#[derive(Clone, Debug)]
-pub struct Violation {
-    /// The name of the violated invariant.
-    pub invariant: &'static str,
-    /// The one-line statement of the invariant.
-    pub description: &'static str,
-    /// The violation message, which names the conflicting facts.
-    pub message: String,
-    /// When it happened.
-    pub at: SimTime,
-    /// The ordinal of the event that caused the violation.
-    pub ordinal: u64,
-}
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = in_seconds(self.at.since_start());
-        write!(f, "{} at {seconds:.3} s: {} ({})", self.invariant, self.message, self.description)
-    }
 }
 
 /// Returns every invariant. If one event violates several, the first in this order is reported.
@@ -263,7 +257,7 @@ impl InvariantChecker {
             return;
         }
         let kind = observed.event.kind() as usize;
-        let unexcused = |invariant: &Invariant, ledger: &Ledger, result: Result<(), String>| {
+        let unexcused = |invariant: &Invariant, ledger: &Ledger, result: Verdict| {
             result.err().filter(|_| !exemption_scope::is_excused(invariant, ledger, Some(observed)))
         };
         let mut violated = self.prechecks[kind].iter().find_map(|at| {
@@ -283,8 +277,8 @@ impl InvariantChecker {
                 Some((*at, unexcused(invariant, &self.ledger, result)?))
             });
         }
-        self.violation = violated.map(|(at, message)| {
-            violation(&self.invariants[at].0, &message, &self.ledger, (observed.at, observed.ordinal))
+        self.violation = violated.map(|(at, failure)| {
+            Violation::new(&self.invariants[at].0, failure, &self.ledger, observed.at, observed.ordinal)
         });
     }
 
@@ -292,27 +286,20 @@ impl InvariantChecker {
     pub fn end(&mut self, end: &RunEnd) {
         for (invariant, check) in &mut self.invariants {
             if self.violation.is_none()
-                && let Err(message) = check.at_end(&mut self.ledger, end)
+                && let Err(failure) = check.at_end(&mut self.ledger, end)
                 && !exemption_scope::is_excused(invariant, &self.ledger, None)
             {
-                let when = (self.ledger.now, 0);
-                self.violation = Some(violation(invariant, &message, &self.ledger, when));
+                self.violation = Some(Violation::new(invariant, failure, &self.ledger, self.ledger.now, 0));
             }
         }
     }
-}
-
-fn violation(invariant: &Invariant, message: &str, ledger: &Ledger, (at, ordinal): (SimTime, u64)) -> Violation {
-    // Replace topic ids with topic names, which are easier to read.
-    let topics = ledger.metadata.image.topics();
-    let message = topics.fold(message.to_owned(), |message, topic| message.replace(&topic.id.to_string(), &topic.name));
-    Violation { invariant: invariant.name, description: invariant.description, message, at, ordinal }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{fixture::named_partition, *};
     use crate::event::{Budget, ClientEvent, ClusterEvent, RecordTag, observed::AnyEvent};
+    use crate::time::SimTime;
     use protocol::ids::{BrokerId, Offset};
 
     #[test]
@@ -334,6 +321,8 @@ mod tests {
             assert!(checker.violation.is_none());
             checker.observe(&ObservedEvent { at: SimTime::from_nanos(ordinal), ordinal, broker: BrokerId(-1), event });
         }
-        assert_eq!(checker.violation.map(|violation| violation.invariant), Some("reads_are_committed"));
+        let violation = checker.violation.unwrap();
+        assert_eq!(violation.invariant, "reads_are_committed");
+        assert_eq!(violation.subject.partition(), Some(named_partition().by_id()));
     }
 }

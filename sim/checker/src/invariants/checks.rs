@@ -1,31 +1,29 @@
 //! Pure. The code that checks an invariant: a type with state, a function, or a list of forbidden anomalies.
 
-use super::{Ledger, ObservedEvent, RunEnd};
+use super::{Failure, Ledger, ObservedEvent, RunEnd, Verdict};
+use crate::ledger::Entity;
 use history::transactions::AnomalyKind;
 
 /// The checks of one invariant in one run, with their state.
-///
-/// # Errors
-/// Each check returns a violation message that names the two conflicting facts.
 pub(super) trait Check {
     /// Checks an event before the ledger applies it, for events that overwrite the state that the check needs.
-    fn precheck(&mut self, _ledger: &Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, _ledger: &Ledger, _observed: &ObservedEvent<'_>) -> Verdict {
         Ok(())
     }
 
     /// Checks an event after the ledger has applied it.
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String>;
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict;
 
     /// Checks the whole run, after all faults are healed and the final drain has finished.
-    fn at_end(&mut self, _ledger: &mut Ledger, _end: &RunEnd) -> Result<(), String> {
+    fn at_end(&mut self, _ledger: &mut Ledger, _end: &RunEnd) -> Verdict {
         Ok(())
     }
 }
 
 /// [`Check::check`] without state.
-pub(super) type EventCheck = fn(&mut Ledger, &ObservedEvent<'_>) -> Result<(), String>;
+pub(super) type EventCheck = fn(&mut Ledger, &ObservedEvent<'_>) -> Verdict;
 /// [`Check::at_end`] without state.
-pub(super) type EndCheck = fn(&mut Ledger, &RunEnd) -> Result<(), String>;
+pub(super) type EndCheck = fn(&mut Ledger, &RunEnd) -> Verdict;
 
 /// Where the checks of an invariant come from.
 #[derive(Clone, Copy)]
@@ -49,7 +47,7 @@ impl CheckSource {
 }
 
 impl Check for EventCheck {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         self(ledger, observed)
     }
 }
@@ -57,11 +55,11 @@ impl Check for EventCheck {
 struct OnlyAtEnd(EndCheck);
 
 impl Check for OnlyAtEnd {
-    fn check(&mut self, _ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, _ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Verdict {
         Ok(())
     }
 
-    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Verdict {
         self.0(ledger, end)
     }
 }
@@ -69,7 +67,7 @@ impl Check for OnlyAtEnd {
 struct ForbiddenAnomalies(&'static [AnomalyKind]);
 
 impl ForbiddenAnomalies {
-    fn verdict(&self, ledger: &Ledger) -> Result<(), String> {
+    fn verdict(&self, ledger: &Ledger) -> Verdict {
         let history = &ledger.client_transactions;
         let Some(anomaly) =
             ledger.exemption_rules().unexcused_anomalies().find(|anomaly| self.0.contains(&anomaly.kind))
@@ -77,16 +75,22 @@ impl ForbiddenAnomalies {
             return Ok(());
         };
         let transactions = anomaly.transactions.iter().map(|name| format!("; {}", history.describe(*name)));
-        Err(anomaly.message.clone() + &transactions.collect::<String>())
+        let entity = match (&anomaly.group, anomaly.transactions.first(), &anomaly.record) {
+            (Some(group), ..) => Entity::group(group),
+            (None, Some(name), _) => Entity::Producer(history.producer_of(*name)),
+            (None, None, Some((partition, offset))) => Entity::offset(partition.by_id(), *offset),
+            (None, None, None) => Entity::Cluster,
+        };
+        Err(Failure { entity, message: anomaly.message.clone() + &transactions.collect::<String>() })
     }
 }
 
 impl Check for ForbiddenAnomalies {
-    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Verdict {
         self.verdict(ledger)
     }
 
-    fn at_end(&mut self, ledger: &mut Ledger, _end: &RunEnd) -> Result<(), String> {
+    fn at_end(&mut self, ledger: &mut Ledger, _end: &RunEnd) -> Verdict {
         ledger.finish_client_transactions();
         self.verdict(ledger)
     }

@@ -137,11 +137,11 @@ impl Fixture {
         let kind = event.kind();
         if self.verdict.is_ok() {
             if self.invariant.precheck_kinds.contains(&kind) {
-                self.verdict = self.check.precheck(&self.ledger, &observed);
+                self.verdict = self.check.precheck(&self.ledger, &observed).map_err(|failure| failure.message);
             }
             self.ledger.apply(&observed);
             if self.verdict.is_ok() && self.invariant.check_kinds.contains(&kind) {
-                self.verdict = self.check.check(&mut self.ledger, &observed);
+                self.verdict = self.check.check(&mut self.ledger, &observed).map_err(|failure| failure.message);
             }
         }
         self
@@ -156,7 +156,7 @@ impl Fixture {
     /// Returns the first violation, or else the result of the end-of-run check.
     pub fn end(mut self, end: &RunEnd) -> Result<(), String> {
         self.verdict.clone()?;
-        self.check.at_end(&mut self.ledger, end)
+        self.check.at_end(&mut self.ledger, end).map_err(|failure| failure.message)
     }
 
     pub fn log(self, broker: i32, event: LogEvent) -> Self {

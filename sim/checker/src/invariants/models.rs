@@ -7,7 +7,7 @@
 //! A handler decides during one of its polls. So a model works out the answer before each poll, and the response must
 //! be one of those answers. Most requests have one poll, and therefore one answer.
 
-use super::{AnyEvent, Check, Invariant, Ledger, ObservedEvent};
+use super::{AnyEvent, Check, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::{
     event::{HandlerEvent, RequestId},
     ledger::ServedRequest,
@@ -57,7 +57,7 @@ pub(super) const ALL: &[Invariant] = &[
 /// Kafka's rules for some APIs, and the state on which they depend.
 ///
 /// # Errors
-/// A violation message says what the node has done, and what it should have done.
+/// The message of a failure says what the node has done, and what it should have done.
 pub(super) trait ReferenceModel: Default {
     /// The APIs whose responses the model judges.
     const APIS: &[ApiKey];
@@ -75,12 +75,12 @@ pub(super) trait ReferenceModel: Default {
         _ledger: &Ledger,
         _observed: &ObservedEvent<'_>,
         _cause: Option<(&ServedRequest, &mut Self::Expected)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         Ok(())
     }
 
     /// Compares the response of a request that has completed with what was expected.
-    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, expected: Self::Expected) -> Result<(), String>;
+    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, expected: Self::Expected) -> Verdict;
 }
 
 /// Runs a model as the check of an invariant, whose kinds of events must include `EventKind::Handler`.
@@ -91,7 +91,7 @@ pub(super) struct ModelCheck<M: ReferenceModel> {
 }
 
 impl<M: ReferenceModel> Check for ModelCheck<M> {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let running = ledger.requests.running().filter(|request| request.is(M::APIS));
         match (observed.event, running) {
             (AnyEvent::Handler(HandlerEvent::Received(_) | HandlerEvent::Resumed(_)), Some(request)) => {
@@ -100,7 +100,7 @@ impl<M: ReferenceModel> Check for ModelCheck<M> {
             }
             (AnyEvent::Handler(HandlerEvent::Completed(_)), Some(request)) => {
                 let expected = self.pending.remove(&request.id).expect("a poll starts before it ends");
-                self.model.judge(ledger, request, expected).map_err(|what| format!("{request} {what}"))
+                self.model.judge(ledger, request, expected).map_err(|failure| failure.by(request))
             }
             (AnyEvent::Handler(_), _) => Ok(()),
             _ => {

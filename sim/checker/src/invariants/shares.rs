@@ -3,7 +3,7 @@
 //! These follow a record from leader to leader. The reference model `share_delivery_is_exact` judges each leader
 //! by itself, and with that the events on which these rely.
 
-use super::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use super::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::ShareLeader;
 use broker_events::{DeliveryAction, ShareEvent};
 use protocol::{
@@ -43,7 +43,7 @@ trait LeaderCheck {
     fn step(&mut self, step: LeaderStep<'_>) -> Result<(), String>;
 
     /// Checks an event of a share coordinator or of a member.
-    fn other_event(&mut self, _ledger: &Ledger, _event: AnyEvent<'_>) -> Result<(), String> {
+    fn other_event(&mut self, _ledger: &Ledger, _event: AnyEvent<'_>) -> Verdict {
         Ok(())
     }
 }
@@ -52,16 +52,16 @@ trait LeaderCheck {
 struct OfLeaders<T>(T);
 
 impl<T: LeaderCheck> Check for OfLeaders<T> {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Share(ShareEvent::Leader(key, leader_epoch, action)) = observed.event else { return Ok(()) };
         let broker = observed.broker;
         let leader_epoch = *leader_epoch;
         let step = LeaderStep { ledger, broker, key, leader_epoch, leader: ledger.shares.leader(key, broker), action };
         let place = || format!("{} in {}, on broker {broker} in leader epoch {leader_epoch}", key.group_id, key.tp);
-        self.0.step(step).map_err(|message| format!("{}: {message}", place()))
+        self.0.step(step).map_err(|message| failure!(SharePartition(key.clone()), "{}: {message}", place()))
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         self.0.other_event(ledger, observed.event)
     }
 }

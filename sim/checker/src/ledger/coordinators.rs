@@ -52,6 +52,8 @@ pub struct TransactionLogs {
     committed_at: SortedMap<TransactionalId, SimTime>,
     /// The transactional id that last had each producer id.
     owners: SortedMap<ProducerId, TransactionalId>,
+    /// How often each transactional id has been created.
+    incarnations: SortedMap<TransactionalId, u32>,
 }
 
 impl TransactionLogs {
@@ -116,8 +118,13 @@ impl TransactionLogs {
     }
 
     /// Returns the transactional id that last had this producer id.
-    pub(super) fn owner_of(&self, producer_id: ProducerId) -> Option<&TransactionalId> {
+    pub(crate) fn owner_of(&self, producer_id: ProducerId) -> Option<&TransactionalId> {
         self.owners.get(&producer_id)
+    }
+
+    /// Returns how often a transactional id has been created.
+    pub(crate) fn incarnation(&self, id: &str) -> u32 {
+        self.incarnations.get(id).copied().unwrap_or(0)
     }
 
     /// Records that a partition's committed log now ends at `end`. The states of the ids with lost records are unknown.
@@ -141,6 +148,9 @@ impl TransactionLogs {
                     Some(metadata) => self.stored.insert(id.clone(), metadata),
                     None => self.stored.remove(&id),
                 };
+                if before.is_none() && metadata.is_some() {
+                    *self.incarnations.entry(id.clone()).or_default() += 1;
+                }
                 self.newly_committed.push(TransactionTransition { id, before, after: metadata });
             }
         }

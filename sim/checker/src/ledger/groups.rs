@@ -14,7 +14,7 @@ use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::SortedMap;
 use groups::{
     ids::{GroupEpoch, GroupId, MemberId},
-    record::{ClassicGroupValue, CommittedOffset, CurrentAssignmentValue, Record},
+    record::{ClassicGroupValue, CommittedOffset, CurrentAssignmentValue, Record, ShareRecord, StreamsRecord},
 };
 use protocol::{
     ids::{LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition},
@@ -255,6 +255,24 @@ impl GroupLogs {
             Record::CurrentAssignment { member, value, .. } => Some((end, member, value.as_ref())),
             _ => None,
         })
+    }
+
+    /// Returns how often a group has been created. A batch that only changes its type does not count.
+    pub(crate) fn incarnation(&self, group: &str) -> u32 {
+        let mut exists_after = SortedMap::new();
+        for (end, record) in self.membership(group) {
+            let exists = match record {
+                Record::ClassicGroup { value, .. } => value.is_some(),
+                Record::ConsumerGroup { value, .. } => value.is_some(),
+                Record::Share { record: ShareRecord::Epoch(value), .. } => value.is_some(),
+                Record::Streams { record: StreamsRecord::Group(value), .. } => value.is_some(),
+                _ => continue,
+            };
+            *exists_after.entry(end).or_insert(false) |= exists;
+        }
+
+        let exists_before = [&false].into_iter().chain(exists_after.values());
+        exists_before.zip(exists_after.values()).map(|(before, after)| u32::from(!before && *after)).sum()
     }
 
     /// Returns every partition that has had a record of a group.

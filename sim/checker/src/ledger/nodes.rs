@@ -19,6 +19,8 @@ const NO_BROKER_EPOCH: BrokerEpoch = BrokerEpoch(-1);
 pub struct Node {
     /// Whether the node's process is running.
     pub running: bool,
+    /// How often it has started.
+    incarnation: u32,
     /// The broker epoch of the current registration, if the node has registered.
     pub broker_epoch: Option<BrokerEpoch>,
     /// Whether it has shut down without knowing its broker epoch. The controller may have registered it, and then takes
@@ -45,6 +47,11 @@ impl Node {
     /// Returns whether the controller will take the node's next start for one after a crash, however it stops.
     pub(super) fn has_unclean_start_ahead(&self) -> bool {
         self.directory_fault.is_some() || self.has_stopped_unregistered
+    }
+
+    pub(super) fn started(&mut self) {
+        self.running = true;
+        self.incarnation += 1;
     }
 
     pub(super) fn stopped(&mut self) {
@@ -164,6 +171,11 @@ impl Nodes {
     /// Returns a node, if it has had an event.
     pub fn get(&self, id: BrokerId) -> Option<&Node> {
         self.by_id.get(&id)
+    }
+
+    /// Returns how often a node has started.
+    pub fn incarnation(&self, id: BrokerId) -> u32 {
+        self.get(id).map_or(0, |node| node.incarnation)
     }
 
     /// Returns the nodes in the order of their ids.

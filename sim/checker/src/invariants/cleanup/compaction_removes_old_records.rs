@@ -15,7 +15,7 @@
 //! of markers is not checked.
 
 use crate::event::{HandlerEvent, Inspection};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::whole_millis;
 use collections::{SortedMap, SortedSet};
 use metadata::{config::topic_keys, record::Record as MetadataRecord};
@@ -51,7 +51,7 @@ struct CompactionRemovesOldRecords {
 }
 
 impl Check for CompactionRemovesOldRecords {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         match observed.event {
             AnyEvent::Handler(HandlerEvent::Received(request)) if request.head.api_key == api::REPLICA_READ => {
@@ -64,7 +64,12 @@ impl Check for CompactionRemovesOldRecords {
                 let clean = ledger.committed.deleted_below(*tp).max(own_start)..*first_dirty;
                 let verdict = check_log(&segments.concat(), &clean, self.expired_until(ledger, broker, *tp))
                     .and_then(|()| check_empty_batches(segments, &clean));
-                verdict.map_err(|what| format!("{tp}: broker {broker} has compacted below {first_dirty}, but {what}"))
+                verdict.map_err(|what| {
+                    failure!(
+                        Replica(broker, *tp),
+                        "{tp}: broker {broker} has compacted below {first_dirty}, but {what}"
+                    )
+                })
             }
             AnyEvent::Controller(_) => check_policies(ledger),
             _ => Ok(()),
@@ -90,14 +95,14 @@ impl CompactionRemovesOldRecords {
 }
 
 /// Checks a new partition of a coordinator's topic. Without compaction it would grow, until retention deleted its state.
-fn check_policies(ledger: &Ledger) -> Result<(), String> {
+fn check_policies(ledger: &Ledger) -> Verdict {
     let image = &ledger.metadata.image;
     if let Some((_, MetadataRecord::Partition { topic_id, .. }, _)) = &ledger.metadata.new_record
         && let Some(topic) = image.topic(*topic_id)
         && [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC].contains(&&*topic.name)
         && image.configs.of_topic(&topic.name, topic_keys::CLEANUP_POLICY).unwrap_or_default() != ["compact"]
     {
-        return Err(format!("{} is created without cleanup.policy=compact", topic.name));
+        return fail!(Cluster, "{} is created without cleanup.policy=compact", topic.name);
     }
     Ok(())
 }

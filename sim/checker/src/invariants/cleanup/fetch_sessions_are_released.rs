@@ -5,7 +5,7 @@
 //! minutes, which no run of the search lasts, and is not checked.
 
 use crate::event::{ClusterEvent, HandlerEvent, Inspection};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::ServedRequest;
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
@@ -44,7 +44,7 @@ struct HostSessions {
 }
 
 impl Check for FetchSessionsAreReleased {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match (observed.event, ledger.requests.running()) {
             (AnyEvent::Handler(event), Some(request)) => self.follow(event, request),
             (AnyEvent::Simulator(ClusterEvent::Started { broker }), _) => _ = self.brokers.remove(&BrokerId(*broker)),
@@ -79,10 +79,10 @@ impl FetchSessionsAreReleased {
         }
     }
 
-    fn judge(&self, ledger: &Ledger, broker: BrokerId, kept: usize) -> Result<(), String> {
+    fn judge(&self, ledger: &Ledger, broker: BrokerId, kept: usize) -> Verdict {
         let (_, slots) = ledger.setup.property_range(broker_keys::MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS);
         if kept > slots {
-            return Err(format!("broker {broker} has {kept} fetch sessions in {slots} slots"));
+            return fail!(Node(broker), "broker {broker} has {kept} fetch sessions in {slots} slots");
         }
 
         let mut needed = 0;
@@ -91,7 +91,10 @@ impl FetchSessionsAreReleased {
             needed += if *plane == Plane::InterBroker { sessions.min(FOLLOWER_SESSIONS_MAX) } else { sessions };
         }
         if kept > needed {
-            return Err(format!("broker {broker} has {kept} fetch sessions, but its fetchers can use only {needed}"));
+            return fail!(
+                Node(broker),
+                "broker {broker} has {kept} fetch sessions, but its fetchers can use only {needed}"
+            );
         }
         Ok(())
     }

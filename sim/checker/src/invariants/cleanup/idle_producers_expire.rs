@@ -10,7 +10,7 @@
 
 use super::retention_interval;
 use crate::event::Inspection;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::invariants::{liveness::overdue, operations::config_span};
 use crate::time::SimTime;
 use collections::SortedMap;
@@ -35,7 +35,7 @@ struct IdleProducersExpire {
 }
 
 impl Check for IdleProducersExpire {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Log(LogEvent::Appended { partition, producer_id, .. }) if *producer_id != ProducerId::NONE => {
                 self.active_at.entry(*partition).or_default().insert(*producer_id, ledger.now);
@@ -50,7 +50,7 @@ impl Check for IdleProducersExpire {
 }
 
 impl IdleProducersExpire {
-    fn judge(&mut self, ledger: &Ledger, broker: BrokerId, kept: usize) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, broker: BrokerId, kept: usize) -> Verdict {
         let expirations_ms = ledger.configs().all_broker_values(broker_keys::PRODUCER_ID_EXPIRATION_MS.in_millis());
         let expiration = config_span(expirations_ms.into_iter().max().unwrap_or(0));
         let lifetime = expiration + ledger.setup.timestamp_spread + retention_interval(ledger);
@@ -64,7 +64,9 @@ impl IdleProducersExpire {
 
         let exceeded_at = *self.exceeded_at.entry(broker).or_insert(ledger.now);
         match overdue(ledger, exceeded_at.max(ledger.health.undisturbed_since(&[broker])), Duration::ZERO) {
-            Some(late) => Err(format!("broker {broker} needs {needed} producer ids, but has kept {kept} {late}")),
+            Some(late) => {
+                fail!(Node(broker), "broker {broker} needs {needed} producer ids, but has kept {kept} {late}")
+            }
             None => Ok(()),
         }
     }

@@ -8,7 +8,7 @@
 
 use crate::event::Inspection;
 use crate::invariants::liveness::overdue;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use collections::SortedMap;
 use metadata::{config::broker_keys, event::ControllerEvent};
@@ -41,7 +41,7 @@ struct WatchedLog {
 }
 
 impl Check for MetadataLogIsTrimmed {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let node = observed.broker;
         let log = self.logs.entry(node).or_default();
         match observed.event {
@@ -54,7 +54,7 @@ impl Check for MetadataLogIsTrimmed {
                     *log = WatchedLog::default();
                 }
                 log.update(ledger, segments, *snapshot_crc);
-                log.judge(ledger).map_err(|what| format!("controller {node} {what}"))
+                log.judge(ledger).map_err(|what| failure!(Node(node), "controller {node} {what}"))
             }
             _ => Ok(()),
         }

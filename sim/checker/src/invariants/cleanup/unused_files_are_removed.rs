@@ -18,7 +18,7 @@
 
 use super::retention_interval;
 use crate::event::{InspectedDirectory, Inspection, segment_base};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::invariants::{liveness::overdue, operations::config_span};
 use crate::time::SimTime;
 use broker_events::{DirectoryAction, ReplicaEvent};
@@ -111,7 +111,7 @@ struct UnusedFilesAreRemoved {
 }
 
 impl Check for UnusedFilesAreRemoved {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if let Some((_, Record::Config { name, value: Some(value), .. }, _)) = &ledger.metadata.new_record
             && [topic_keys::FILE_DELETE_DELAY_MS.name(), BROKER_DELAY_KEY].contains(&name.as_str())
             && let Ok(delay_ms) = value.parse()
@@ -145,7 +145,7 @@ impl Check for UnusedFilesAreRemoved {
 }
 
 impl UnusedFilesAreRemoved {
-    fn judge(&mut self, ledger: &Ledger, broker: BrokerId, directories: &[InspectedDirectory]) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, broker: BrokerId, directories: &[InspectedDirectory]) -> Verdict {
         let mut found = Vec::new();
         for directory in directories {
             let InspectedDirectory { disk, name, files, .. } = directory;
@@ -171,7 +171,7 @@ impl UnusedFilesAreRemoved {
         for (path, garbage) in found {
             let since = before.get(&path).copied().unwrap_or(ledger.now);
             if let Some(late) = overdue(ledger, since.max(undisturbed_since), garbage.lifetime(ledger, delete_delay)) {
-                return Err(format!("broker {broker} has kept {path}, which {}, {late}", garbage.description()));
+                return fail!(Node(broker), "broker {broker} has kept {path}, which {}, {late}", garbage.description());
             }
             found_at.insert(path, since);
         }

@@ -11,7 +11,7 @@
 //! does not finish.
 
 use crate::event::NamedPartition;
-use crate::invariants::{InHistory, Invariant, Ledger, RunEnd};
+use crate::invariants::{InHistory, Invariant, Ledger, RunEnd, Verdict};
 use history::outcomes::OutcomeName;
 use protocol::ids::Offset;
 
@@ -23,7 +23,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::at_end(at_end)
 };
 
-fn at_end(ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+fn at_end(ledger: &mut Ledger, end: &RunEnd) -> Verdict {
     if !end.drained {
         return Ok(());
     }
@@ -57,8 +57,12 @@ fn at_end(ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
     });
     let Some((tag, partition, offset)) = lost.next() else { return Ok(()) };
     let lost = 1 + lost.count();
+    let offsets = Vec::from_iter(offset);
     let offset = offset.map_or_else(String::new, |offset| format!(" offset {offset}"));
-    Err(format!("record {tag} was acknowledged at {partition}{offset} but is lost ({lost} lost in total)"))
+    fail!(
+        Record(tag, partition.by_id(), offsets),
+        "record {tag} was acknowledged at {partition}{offset} but is lost ({lost} lost in total)"
+    )
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 //! any fault or metadata change, and does not run while any partition lacks a working leader.
 
 use crate::event::{ClusterEvent, Exchange, Impairment};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use client::connection::RequestStage;
 use collections::SortedMap;
@@ -53,7 +53,7 @@ struct ClientsFollowMetadata {
 }
 
 impl ClientsFollowMetadata {
-    fn check_topic_ids(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Result<(), String> {
+    fn check_topic_ids(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Verdict {
         let topics = match exchange.api.key {
             api::METADATA => exchange.response().map(|response| response.structs("topics")),
             _ if *exchange.stage() != RequestStage::Sent => None,
@@ -69,7 +69,10 @@ impl ClientsFollowMetadata {
                 *votes += u32::from(incarnation < *received);
                 *received = incarnation.max(*received);
             } else if incarnation < *used && (1..VOTES_MIN).contains(votes) {
-                return Err(format!("{exchange} has the id of a deleted {name} again, after {votes} stale responses"));
+                return fail!(
+                    Cluster,
+                    "{exchange} has the id of a deleted {name} again, after {votes} stale responses"
+                );
             } else {
                 *used = incarnation.max(*used);
             }
@@ -77,7 +80,7 @@ impl ClientsFollowMetadata {
         Ok(())
     }
 
-    fn check_repetitions(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Result<(), String> {
+    fn check_repetitions(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Verdict {
         let health = &ledger.health;
         let now = ledger.now;
         for entry in exchange.answers().into_iter().filter(|entry| REDIRECTIONS.contains(&entry.error())) {
@@ -91,7 +94,11 @@ impl ClientsFollowMetadata {
             *first = if now > *last + BACKOFF_MAX || !has_leaders { now } else { *first };
             *last = now;
             if now > quiet_since.max(*first) + REPEATS_MAX + ledger.setup.failover_allowance {
-                return Err(format!("{what} for {} s, although nothing has changed", (now - *first).as_secs()));
+                return fail!(
+                    answer(ledger, exchange, &entry),
+                    "{what} for {} s, although nothing has changed",
+                    (now - *first).as_secs()
+                );
             }
         }
         Ok(())
@@ -99,7 +106,7 @@ impl ClientsFollowMetadata {
 }
 
 impl Check for ClientsFollowMetadata {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Exchange(exchange) => {
                 self.check_topic_ids(ledger, observed.broker, exchange)?;

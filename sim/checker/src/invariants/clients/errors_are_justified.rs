@@ -16,7 +16,7 @@ mod fatal;
 mod table;
 
 use crate::event::{Entry, Exchange};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use causes::ErrorResponse;
 use collections::SortedMap;
@@ -61,7 +61,7 @@ impl ErrorsAreJustified {
 }
 
 impl Check for ErrorsAreJustified {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
         for entry in exchange.answers() {
             let code = entry.error();
@@ -72,7 +72,10 @@ impl Check for ErrorsAreJustified {
                 continue;
             }
             if let Some(library) = fatal::stopped_library(exchange.api.key, code) {
-                return Err(format!("{exchange} got {code} for {entry}, which stops a client of {library}"));
+                return fail!(
+                    answer(ledger, exchange, &entry),
+                    "{exchange} got {code} for {entry}, which stops a client of {library}"
+                );
             }
 
             let error = ErrorResponse::new(ledger, exchange, entry, &self.acknowledged);
@@ -90,7 +93,12 @@ impl Check for ErrorsAreJustified {
                         ledger.exemptions.grant(exemption);
                     }
                 }
-                None => return Err(format!("{exchange} got {code} for {entry}, which nothing justifies")),
+                None => {
+                    return fail!(
+                        answer(ledger, exchange, &entry),
+                        "{exchange} got {code} for {entry}, which nothing justifies"
+                    );
+                }
             }
         }
         Ok(())

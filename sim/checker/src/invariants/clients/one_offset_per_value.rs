@@ -5,7 +5,7 @@
 //! again, or if it was retried after `producer.id.expiration.ms`.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
 
 /// Detects records from idempotent producers that clients see at two offsets.
 pub const INVARIANT: Invariant = Invariant {
@@ -15,7 +15,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Client], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let (tp, offset, tag) = match observed.event {
         AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), .. }) => (to, offset, tag),
         AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) => (from, offset, tag),
@@ -33,7 +33,11 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
                     .into_iter()
                     .any(|at| ledger.exemption_rules().covers_record_at(*tag, tp.by_id(), at)) =>
         {
-            Err(format!("record {tag} appears at {} offset {first} and at {tp} offset {offset}", sent.to))
+            fail!(
+                Record(*tag, tp.by_id(), vec![first, *offset]),
+                "record {tag} appears at {} offset {first} and at {tp} offset {offset}",
+                sent.to
+            )
         }
         _ => Ok(()),
     }

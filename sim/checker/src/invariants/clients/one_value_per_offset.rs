@@ -6,7 +6,7 @@
 //! a tag count as equal.
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag, ShareAction, ShareClientEvent};
-use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedMap;
 use protocol::ids::Offset;
 
@@ -25,7 +25,7 @@ struct OneValuePerOffset {
 }
 
 impl Check for OneValuePerOffset {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let (tp, offset, tag) = match observed.event {
             AnyEvent::Client(ClientEvent::SendAcknowledged { to, tag, offset: Some(offset), safe: true }) => {
                 (to, offset, Some(*tag))
@@ -58,7 +58,7 @@ impl Check for OneValuePerOffset {
             return Ok(());
         }
         let name = |tag: Option<RecordTag>| tag.map_or("a record without a tag".to_owned(), |tag| tag.to_string());
-        Err(format!("{tp} offset {offset} was {}, now it is {}", name(first), name(tag)))
+        fail!(offset(tp.by_id(), *offset), "{tp} offset {offset} was {}, now it is {}", name(first), name(tag))
     }
 }
 

@@ -9,7 +9,7 @@
 //! unknown, so any gap is accepted in a topic that transactions write to.
 
 use crate::event::{ClientEvent, NamedPartition};
-use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Visibility;
 use collections::SortedMap;
 use protocol::ids::Offset;
@@ -30,7 +30,7 @@ struct PollsInOrder {
 }
 
 impl Check for PollsInOrder {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Client(
             ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader },
         ) = observed.event
@@ -77,7 +77,11 @@ impl Check for PollsInOrder {
             *repositioned += 1;
             return Ok(());
         }
-        Err(format!("{from}: {} expected offset {expected} but received {offset}", ledger.client_name(*reader)))
+        fail!(
+            Partition(from.by_id()),
+            "{from}: {} expected offset {expected} but received {offset}",
+            ledger.client_name(*reader)
+        )
     }
 }
 

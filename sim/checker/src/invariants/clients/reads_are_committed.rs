@@ -7,7 +7,7 @@
 //! the end of the run.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use protocol::ids::Offset;
 
@@ -19,7 +19,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Client], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Client(
         ClientEvent::Polled { from, offset, reader, .. } | ClientEvent::PolledForeign { from, offset, reader },
     ) = observed.event
@@ -37,7 +37,10 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     if *offset < committed {
         return Ok(());
     }
-    Err(format!("{from}: a record was read at offset {offset}, but only offsets below {committed} are committed"))
+    fail!(
+        offset(from.by_id(), *offset),
+        "{from}: a record was read at offset {offset}, but only offsets below {committed} are committed"
+    )
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //! recreated topic from its predecessor.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
 
 /// Detects consumed records that no producer sent to that partition.
 pub const INVARIANT: Invariant = Invariant {
@@ -17,17 +17,26 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Client], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     if let AnyEvent::Client(ClientEvent::PolledForeign { from, offset, .. }) = observed.event
         && ledger.setup.untagged_topics.as_ref().is_some_and(|foreign| !foreign.contains(&*from.topic))
     {
-        return Err(format!("an untagged record was read from {from} at {offset}, but was never sent"));
+        return fail!(
+            offset(from.by_id(), *offset),
+            "an untagged record was read from {from} at {offset}, but was never sent"
+        );
     }
     let AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) = observed.event else { return Ok(()) };
     match ledger.sent.get(*tag) {
         Some(sent) if sent.to.has_same_name(from) => Ok(()),
-        Some(sent) => Err(format!("record {tag} was read from {from} at {offset}, but was sent to {}", sent.to)),
-        None => Err(format!("record {tag} was read from {from} at {offset}, but was never sent")),
+        Some(sent) => fail!(
+            offset(from.by_id(), *offset),
+            "record {tag} was read from {from} at {offset}, but was sent to {}",
+            sent.to
+        ),
+        None => {
+            fail!(offset(from.by_id(), *offset), "record {tag} was read from {from} at {offset}, but was never sent")
+        }
     }
 }
 

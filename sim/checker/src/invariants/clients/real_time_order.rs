@@ -4,7 +4,7 @@
 //! compared if the faults destroyed one of them, or if the topic was recreated in between.
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicId};
 
@@ -25,7 +25,7 @@ struct RealTimeOrder {
 }
 
 impl Check for RealTimeOrder {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Client(ClientEvent::SendInvoked { to, tag, safe: true, .. }) => {
                 let to = ledger.metadata.resolve_topic_id(to);
@@ -47,10 +47,11 @@ impl Check for RealTimeOrder {
                                 .any(|at| ledger.exemption_rules().covers_offset(to.by_id(), at))
                             && !ledger.exemption_rules().covers_record(*tag) =>
                     {
-                        Err(format!(
+                        fail!(
+                            Record(*tag, to.by_id(), vec![*offset]),
                             "{to}: offset {before} was acknowledged before {tag} was sent, but {tag} is at offset \
                          {offset}"
-                        ))
+                        )
                     }
                     _ => Ok(()),
                 }

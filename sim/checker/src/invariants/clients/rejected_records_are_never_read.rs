@@ -5,7 +5,7 @@
 //! A send with an unknown result, such as a timeout, may be read. The check looks at polls, and not at the logs.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
 
 /// Detects reads of records whose send failed definitively.
 pub const INVARIANT: Invariant = Invariant {
@@ -16,14 +16,17 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Client], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let (AnyEvent::Client(ClientEvent::SendRejected { to: tp, tag, .. })
     | AnyEvent::Client(ClientEvent::Polled { from: tp, tag, .. })) = observed.event
     else {
         return Ok(());
     };
     match ledger.sent.get(*tag) {
-        Some(sent) if sent.rejected && sent.read => Err(format!("record {tag} was rejected, but was read from {tp}")),
+        Some(sent) if sent.rejected && sent.read => fail!(
+            Record(*tag, tp.by_id(), Vec::from_iter(sent.offset)),
+            "record {tag} was rejected, but was read from {tp}"
+        ),
         _ => Ok(()),
     }
 }

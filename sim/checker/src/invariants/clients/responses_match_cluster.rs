@@ -15,7 +15,7 @@
 mod lookups;
 
 use crate::event::{Entry, Exchange};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::AnswerSource;
 use protocol::api;
 
@@ -37,13 +37,13 @@ fn check_entry(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Resul
     }
 }
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
     for entry in exchange.answers() {
         if let Err(what) = check_entry(ledger, exchange, &entry)
             && !ledger.exemption_rules().covers_answer(exchange, AnswerSource::Metadata)
         {
-            return Err(format!("{exchange} returned for {entry}: {what}"));
+            return fail!(answer(ledger, exchange, &entry), "{exchange} returned for {entry}: {what}");
         }
     }
     Ok(())

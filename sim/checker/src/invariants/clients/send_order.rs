@@ -5,7 +5,7 @@
 //! before then are not checked. Nor is a retry that was appended after `producer.id.expiration.ms`.
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedMap;
 use protocol::ids::Offset;
 
@@ -23,7 +23,7 @@ struct SendOrder {
 }
 
 impl Check for SendOrder {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Client(ClientEvent::Polled { from, offset, tag, reader: ClientEvent::DRAIN })
                 if ledger.sent.get(*tag).is_some_and(|sent| sent.safe)
@@ -31,7 +31,10 @@ impl Check for SendOrder {
             {
                 match self.last.insert((from.clone(), tag.writer), (*tag, *offset)) {
                     Some((earlier, at)) if earlier.operation >= tag.operation => {
-                        Err(format!("{from}: record {earlier} at offset {at} precedes {tag} at offset {offset}"))
+                        fail!(
+                            Record(*tag, from.by_id(), vec![*offset]),
+                            "{from}: record {earlier} at offset {at} precedes {tag} at offset {offset}"
+                        )
                     }
                     _ => Ok(()),
                 }

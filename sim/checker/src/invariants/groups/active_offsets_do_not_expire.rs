@@ -7,7 +7,7 @@
 //! coordinator's metadata at the time of the commit determines that topic. The exemption does not extend to a later
 //! topic of the same name.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::{
@@ -37,7 +37,7 @@ struct ActiveOffsetsDoNotExpire {
 }
 
 impl Check for ActiveOffsetsDoNotExpire {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. }) =
             observed.event
         else {
@@ -70,9 +70,10 @@ impl Check for ActiveOffsetsDoNotExpire {
         }
         for (group, topic) in removed {
             if let Some(subscriber) = subscriber(ledger, group, topic, *base_offset) {
-                return Err(format!(
+                return fail!(
+                    group(group),
                     "{group} lost its committed offsets for {topic}, which {subscriber} subscribes to"
-                ));
+                );
             }
         }
         Ok(())
@@ -86,7 +87,7 @@ fn keeps_pending_offsets(
     log: TopicPartition,
     base_offset: Offset,
     records: &[GroupRecord],
-) -> Result<(), String> {
+) -> Verdict {
     let mut lost = Vec::new();
     let mut deleted_groups = SortedSet::new();
     for record in records {
@@ -116,9 +117,10 @@ fn keeps_pending_offsets(
             && let Some(producer) =
                 ledger.contents().logged_offset(broker, log, base_offset, record).and_then(|it| it.pending)
         {
-            return Err(format!(
+            return fail!(
+                group(group),
                 "{group} or its offset for {topic}-{partition} expired while producer {producer} has one pending"
-            ));
+            );
         }
     }
     Ok(())

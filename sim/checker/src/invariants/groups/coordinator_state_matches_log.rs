@@ -9,7 +9,7 @@
 //!
 //! The replay uses the coordinator's own code, so a record that this code always applies wrongly goes unnoticed.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{BatchContents, Exemption};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
@@ -32,7 +32,7 @@ struct CoordinatorStateMatchesLog {
 }
 
 impl Check for CoordinatorStateMatchesLog {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if let AnyEvent::Log(LogEvent::Failed { partition, .. }) = observed.event {
             self.failed.insert(*partition);
         }
@@ -47,11 +47,12 @@ impl Check for CoordinatorStateMatchesLog {
         if unexplained.is_none() && ledger.exemptions.grant(Exemption::LossInPartition) {
             return Ok(());
         }
-        Err(format!(
+        fail!(
+            Replica(observed.broker, *partition),
             "broker {} loaded {partition} up to {end}, but its state differs from the written records: {}",
             observed.broker,
             unexplained.unwrap_or(difference)
-        ))
+        )
     }
 }
 

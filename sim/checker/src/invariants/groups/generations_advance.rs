@@ -7,7 +7,7 @@
 //! coordinator that has been replaced are not checked.
 
 use crate::event::{MemberAction, MemberEvent};
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use groups::{ids::MemberEpoch, record::Record};
 use protocol::ids::Offset;
@@ -20,7 +20,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Member], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     match observed.event {
         AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, records, .. })
             if ledger.groups.is_latest(*partition, *leader_epoch) =>
@@ -38,7 +38,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
             let generations = classic.filter_map(|(_, value)| Some(value?.generation.0));
             let mut known = generations.chain(assignments.filter_map(|(_, _, value)| Some(value?.member_epoch.0)));
             if !known.any(|known| known == *generation) {
-                return Err(format!("{member} is in generation {generation}, which is not committed"));
+                return fail!(group(&member.group), "{member} is in generation {generation}, which is not committed");
             }
             Ok(())
         }
@@ -46,7 +46,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     }
 }
 
-fn check_monotonic(ledger: &Ledger, base_offset: Offset, record: &Record) -> Result<(), String> {
+fn check_monotonic(ledger: &Ledger, base_offset: Offset, record: &Record) -> Verdict {
     let groups = &ledger.groups;
     let (subject, before, after) = match record {
         Record::ClassicGroup { group, value: Some(value) } => {
@@ -70,7 +70,7 @@ fn check_monotonic(ledger: &Ledger, base_offset: Offset, record: &Record) -> Res
         _ => return Ok(()),
     };
     match before {
-        Some(before) if before > after => Err(format!("{subject} decreased from {before} to {after}")),
+        Some(before) if before > after => fail!(group(record.group()), "{subject} decreased from {before} to {after}"),
         Some(_) | None => Ok(()),
     }
 }

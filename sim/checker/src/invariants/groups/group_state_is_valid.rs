@@ -8,7 +8,7 @@
 //! A group is excused if the faults destroyed its records, or once a write to its partition of `__consumer_offsets` has
 //! failed.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -139,17 +139,17 @@ impl<'a> LoggedGroup<'a> {
 }
 
 impl GroupStateIsValid {
-    fn verdict(&self, ledger: &Ledger, name: &str, what: &str) -> Result<(), String> {
+    fn verdict(&self, ledger: &Ledger, name: &str, what: &str) -> Verdict {
         let has_failed = ledger.metadata.offsets_partition(name).is_some_and(|tp| self.failed.contains(&tp));
         let is_excused = ledger.exemption_rules().has_group_lost_state(name)
             && ledger.exemptions.grant(Exemption::LostGroupState)
             || has_failed && ledger.exemptions.grant(Exemption::UnreportedWrite);
-        if is_excused { Ok(()) } else { Err(format!("group {name}: {what}")) }
+        if is_excused { Ok(()) } else { fail!(group(name), "group {name}: {what}") }
     }
 }
 
 impl Check for GroupStateIsValid {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Log(LogEvent::Failed { partition, .. }) => {
                 self.failed.insert(*partition);

@@ -5,7 +5,7 @@
 //! There are no exemptions: the controller rejects adding partitions to `__consumer_offsets`. A quorum that is restored
 //! from a backup without that topic creates another one, in which the rule holds again.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use groups::ids::GroupId;
@@ -26,7 +26,7 @@ struct GroupsKeepTheirPartition {
 }
 
 impl Check for GroupsKeepTheirPartition {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Replica(
             ReplicaEvent::GroupsWritten { partition, records, .. }
             | ReplicaEvent::GroupOffsets { partition, action: OffsetsAction::Written { records, .. }, .. },
@@ -41,11 +41,12 @@ impl Check for GroupsKeepTheirPartition {
                 it.topic_id != partition.topic_id && ledger.metadata.is_topic_rolled_back(it.topic_id)
             };
             if let Some(first) = known.iter().find(|it| *it != partition && !is_replaced(it)) {
-                return Err(format!(
+                return fail!(
+                    group(record.group()),
                     "{} was stored in {first}, but broker {} writes its records to {partition}",
                     record.group(),
                     observed.broker
-                ));
+                );
             }
             runtime::mark!(known.len() > 1, "a group moves to the offsets topic of a restored quorum");
         }

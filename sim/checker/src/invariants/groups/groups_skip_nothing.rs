@@ -21,7 +21,9 @@
 //! if the group was ever assigned one of its partitions, and the timeline keeps a member for it.
 
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, RunEnd};
+use crate::invariants::{
+    AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, RunEnd, Verdict,
+};
 use crate::ledger::Exemption;
 use crate::time::SimTime;
 use broker_events::ReplicaEvent;
@@ -90,7 +92,7 @@ impl GroupsSkipNothing {
 }
 
 impl Check for GroupsSkipNothing {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         self.track_work(ledger, observed);
         if let AnyEvent::Member(MemberEvent { member, action }) = observed.event
             && let MemberAction::Assigned { partitions, .. } | MemberAction::Revoked { partitions, .. } = action
@@ -131,10 +133,11 @@ impl Check for GroupsSkipNothing {
                     let Record::Offset { group, topic, partition, value: Some(value) } = record else { continue };
                     let tp = PartitionName::new(topic, *partition);
                     if let Some(read) = ledger.group_max_read_offset(group, &tp).filter(|read| *read < value.offset) {
-                        return Err(format!(
+                        return fail!(
+                            group(group),
                             "group {group} committed offset {} for {tp} without reading offset {read}",
                             value.offset
-                        ));
+                        );
                     }
                 }
             }
@@ -143,7 +146,7 @@ impl Check for GroupsSkipNothing {
         Ok(())
     }
 
-    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Verdict {
         if !end.drained {
             return Ok(());
         }
@@ -165,7 +168,10 @@ impl Check for GroupsSkipNothing {
                     && !(is_hanging_at(ledger, tp.by_id(), read)
                         && ledger.exemptions.grant(Exemption::LostTransactionState))
                 {
-                    return Err(format!("{group} never read offset {read} of {tp}, which ends at {last}"));
+                    return fail!(
+                        Read(group.clone(), tp.by_id(), read),
+                        "{group} never read offset {read} of {tp}, which ends at {last}"
+                    );
                 }
             }
         }

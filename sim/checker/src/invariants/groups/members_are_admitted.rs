@@ -6,7 +6,7 @@
 //! `errors_are_justified` then requires that the group has had enough other members.
 
 use crate::event::{MemberAction, MemberEvent};
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 
 /// Detects group members that a coordinator rejects without cause.
 pub const INVARIANT: Invariant = Invariant {
@@ -16,10 +16,10 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Member], check)
 };
 
-fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     match observed.event {
         AnyEvent::Member(MemberEvent { member, action: MemberAction::Rejected { error } }) => {
-            Err(format!("{member} was rejected by the coordinator: {error}"))
+            fail!(group(&member.group), "{member} was rejected by the coordinator: {error}")
         }
         _ => Ok(()),
     }

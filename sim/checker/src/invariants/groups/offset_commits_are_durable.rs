@@ -9,7 +9,7 @@
 //! A fetch may return no offset once the coordinator has deleted it, or its topic is deleted.
 
 use crate::event::{CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedMap;
 use groups::record::CommittedOffset;
 use protocol::ids::Offset;
@@ -31,7 +31,7 @@ struct OffsetCommitsAreDurable {
 }
 
 impl Check for OffsetCommitsAreDurable {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Member(MemberEvent { member, action }) = observed.event else { return Ok(()) };
         match action {
             MemberAction::CommitInvoked { attempt, offsets, .. } => {
@@ -79,7 +79,7 @@ fn is_committed(
     (member, attempt): (&GroupMember, u64),
     tp: &PartitionName,
     expected: &CommitValue,
-) -> Result<(), String> {
+) -> Verdict {
     let committed = ledger.contents().group_high_watermark(&member.group);
     // A client that has committed a newer offset drops its unsent older commits.
     let is_newer = |written: &CommittedOffset| member.attempt_of(&written.metadata) > Some(attempt);
@@ -89,9 +89,10 @@ fn is_committed(
         return Ok(());
     }
     let (offset, metadata) = expected;
-    Err(format!(
+    fail!(
+        group(&member.group),
         "{member}: commit of offset {offset} ({metadata}) for {tp} succeeded, but is not in the log below {committed}"
-    ))
+    )
 }
 
 /// Checks that a fetched offset is committed, and no older than the acknowledged commit whose batch ends at `floor`.
@@ -101,7 +102,7 @@ fn is_fresh(
     tp: &PartitionName,
     floor: Option<Offset>,
     fetched: Option<&CommitValue>,
-) -> Result<(), String> {
+) -> Verdict {
     if fetched.is_none() && floor.is_none() {
         return Ok(());
     }
@@ -123,9 +124,10 @@ fn is_fresh(
 
     let fetched = fetched.map_or("nothing".to_owned(), |(offset, metadata)| format!("{offset} ({metadata})"));
     let floor = floor.map_or("nothing".to_owned(), |floor| format!("the batch ending at offset {floor}"));
-    Err(format!(
+    fail!(
+        group(&member.group),
         "{member} fetched {fetched} for {tp}, but the last commit was {floor} and none below {committed} matches"
-    ))
+    )
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 //!   OffsetCommit has no topic ids before version 10, so the coordinator cannot distinguish the two topics.
 
 use crate::event::{Exchange, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedMap;
 use groups::record::CommittedOffset;
 use protocol::{api, error_code::ErrorCode, ids::BrokerId};
@@ -64,7 +64,7 @@ fn resolve(ledger: &Ledger, broker: BrokerId, tp: &PartitionName) -> Option<Know
 }
 
 impl Check for OffsetsBelongToTopic {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if let AnyEvent::Exchange(exchange) = observed.event
             && exchange.is(&[api::OFFSET_FETCH])
         {
@@ -97,10 +97,11 @@ impl Check for OffsetsBelongToTopic {
                         continue;
                     }
                     if let Some(read) = ledger.group_read_offset(&member.group, &tp).filter(|read| read < offset) {
-                        return Err(format!(
+                        return fail!(
+                            group(&member.group),
                             "{member} fetched offset {offset} for {tp}, but its group has read this topic only \
                              up to {read}"
-                        ));
+                        );
                     }
                 }
             }

@@ -5,7 +5,7 @@
 //! its own log, since it cannot commit. Share coordinators are not checked here.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::{ReplicaEvent, TransactionEvent};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -26,7 +26,7 @@ struct OneCoordinator {
 }
 
 impl Check for OneCoordinator {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::BecameLeader {
@@ -45,9 +45,10 @@ impl Check for OneCoordinator {
                     && epoch == leader_epoch
                     && end < start
                 {
-                    return Err(format!(
+                    return fail!(
+                        Replica(broker, *partition),
                         "broker {broker} loaded {partition} up to {end}, but its log ended at {start}"
-                    ));
+                    );
                 }
                 let committed = ledger.committed.get(*partition).map(|committed| committed.true_high_watermark);
                 // A stale leader loads only its local log, which is harmless because it cannot commit.
@@ -55,7 +56,10 @@ impl Check for OneCoordinator {
                     ledger.metadata.image.partition(*partition).is_some_and(|state| state.leader_epoch > *leader_epoch);
                 match committed.filter(|committed| committed > end && !is_superseded) {
                     Some(committed) => {
-                        Err(format!("broker {broker} loaded {partition} up to {end}, but {committed} is committed"))
+                        fail!(
+                            Replica(broker, *partition),
+                            "broker {broker} loaded {partition} up to {end}, but {committed} is committed"
+                        )
                     }
                     None => Ok(()),
                 }
@@ -67,10 +71,13 @@ impl Check for OneCoordinator {
             | AnyEvent::Coordinator(TransactionEvent::Written { partition, leader_epoch, .. }) => {
                 match self.loaded.get(&(broker, *partition)) {
                     Some(loaded) if loaded == leader_epoch => Ok(()),
-                    Some(loaded) => Err(format!(
+                    Some(loaded) => fail!(
+                        Replica(broker, *partition),
                         "broker {broker} writes to {partition} in epoch {leader_epoch}, but loaded in {loaded}"
-                    )),
-                    None => Err(format!("broker {broker} writes to {partition} without loading it")),
+                    ),
+                    None => {
+                        fail!(Replica(broker, *partition), "broker {broker} writes to {partition} without loading it")
+                    }
                 }
             }
             AnyEvent::Simulator(ClusterEvent::Started { broker }) => {

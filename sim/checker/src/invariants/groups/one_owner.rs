@@ -11,7 +11,7 @@
 
 use super::readmissions::Readmissions;
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use crate::time::{SimTime, whole_millis};
 use broker_events::ReplicaEvent;
@@ -52,7 +52,7 @@ struct Takeover {
 }
 
 impl Check for OneOwner {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if let Some((member, _)) = self.readmissions.observe(&observed.event) {
             self.readmitted.insert(member.clone());
         }
@@ -87,9 +87,10 @@ impl Check for OneOwner {
                     && is_deleted(taker_id) == is_deleted(id)
                     && !(is_readmitted && ledger.exemptions.grant(Exemption::ReadmittedMember))
                 {
-                    return Err(format!(
+                    return fail!(
+                        group(&member.group),
                         "{member} is in generation {generation}, in which {taker} got {partition} before it was revoked"
-                    ));
+                    );
                 }
                 if is_readmitted {
                     self.overtaken.retain(|(overtaken, _), _| overtaken != member);
@@ -108,7 +109,10 @@ impl Check for OneOwner {
                 for tp in owned.keys() {
                     let owner = owners.entry(tp.clone()).or_insert_with(|| member.clone());
                     if owner != member {
-                        return Err(format!("{member} and {owner} both own {tp} in generation {generation}"));
+                        return fail!(
+                            group(&member.group),
+                            "{member} and {owner} both own {tp} in generation {generation}"
+                        );
                     }
                 }
             }
@@ -187,11 +191,11 @@ impl OneOwner {
     }
 
     /// Checks that a group member consumes only partitions that it owns.
-    fn check_poll(&self, reader: u32, from: &PartitionName) -> Result<(), String> {
+    fn check_poll(&self, reader: u32, from: &PartitionName) -> Verdict {
         let Some(member) = self.members.get(&reader) else { return Ok(()) };
         match self.owned.get(member) {
             Some(owned) if owned.contains_key(from) => Ok(()),
-            _ => Err(format!("{member} consumes {from}, which it does not own")),
+            _ => fail!(group(&member.group), "{member} consumes {from}, which it does not own"),
         }
     }
 }
@@ -249,7 +253,7 @@ fn assigned_topics<'a>(
 }
 
 /// Checks that the coordinator's current assignments for a consumer group are disjoint.
-fn check_disjoint(ledger: &Ledger, group: &str) -> Result<(), String> {
+fn check_disjoint(ledger: &Ledger, group: &str) -> Verdict {
     let mut members = SortedMap::new();
     for (_, member, value) in ledger.groups.assignments(group) {
         members.insert(member, value);
@@ -259,9 +263,10 @@ fn check_disjoint(ledger: &Ledger, group: &str) -> Result<(), String> {
         for (topic, partitions) in value.assigned.iter().chain(&value.pending_revocation) {
             for partition in partitions {
                 if let Some(other) = owners.insert((topic, partition), member) {
-                    return Err(format!(
+                    return fail!(
+                        group(group),
                         "the coordinator of {group} assigned {topic}-{partition} to both {member} and {other}"
-                    ));
+                    );
                 }
             }
         }

@@ -10,7 +10,7 @@
 
 use super::readmissions::Readmissions;
 use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -60,7 +60,7 @@ impl ProcessedOnce {
 }
 
 impl Check for ProcessedOnce {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if let Some((member, kept)) = self.readmissions.observe(&observed.event) {
             for (partition, offsets) in self.processed.get(&member.group).into_iter().flatten() {
                 if let Some(last) = offsets.last().filter(|_| kept.contains(&partition.name())) {
@@ -86,7 +86,10 @@ impl Check for ProcessedOnce {
                             && ledger.exemptions.grant(Exemption::ReadmittedMember)
                 };
                 if !processed.entry(from.clone()).or_default().insert(*offset) && !is_excused() {
-                    return Err(format!("{group} processes offset {offset} of {from} twice"));
+                    return fail!(
+                        Read(group.clone(), from.by_id(), *offset),
+                        "{group} processes offset {offset} of {from} twice"
+                    );
                 }
             }
             AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, records, .. })

@@ -10,7 +10,7 @@
 //! `group_coordinator_matches_model` checks which tasks exist, and when a member may lose one. Exemption: after a
 //! failed write, the log may have a batch that the coordinator never reported.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Exemption, LoggedStreamsGroup};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -40,7 +40,7 @@ struct StreamsStateIsValid {
 }
 
 impl Check for StreamsStateIsValid {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if let AnyEvent::Log(LogEvent::Failed { partition, .. }) = observed.event {
             self.failed.insert(*partition);
         }
@@ -58,7 +58,7 @@ impl Check for StreamsStateIsValid {
             if let Err(what) = check_batch(ledger, id, *base_offset, *end)
                 && !(self.failed.contains(partition) && ledger.exemptions.grant(Exemption::UnreportedWrite))
             {
-                return Err(format!("streams group {id}: {what}"));
+                return fail!(group(id), "streams group {id}: {what}");
             }
         }
         Ok(())

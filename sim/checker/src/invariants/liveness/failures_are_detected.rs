@@ -15,7 +15,7 @@ mod followers;
 mod sessions;
 
 use super::Schedule;
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 
 /// Detects a cluster that keeps waiting for a failed broker or follower, or that gives up on one too soon.
 pub const INVARIANT: Invariant = Invariant {
@@ -40,7 +40,7 @@ struct FailuresAreDetected {
 }
 
 impl Check for FailuresAreDetected {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         self.sessions.observe(ledger, observed)?;
         self.followers.observe(ledger, observed)?;
         if self.schedule.is_due(ledger) {

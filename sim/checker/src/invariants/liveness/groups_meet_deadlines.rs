@@ -14,7 +14,7 @@
 
 use super::{Schedule, overdue};
 use crate::event::Exchange;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Exemption, GroupSessions, MemberSession};
 use crate::time::SimTime;
 use client::connection::RequestStage;
@@ -72,7 +72,7 @@ fn silence_max(group: &GroupSessions, member: &MemberSession) -> Duration {
 }
 
 impl GroupsMeetDeadlines {
-    fn check_consumer_groups(&mut self, ledger: &Ledger) -> Result<(), String> {
+    fn check_consumer_groups(&mut self, ledger: &Ledger) -> Verdict {
         let before = std::mem::take(&mut self.assignments);
         for (name, group) in &ledger.sessions.groups {
             let committed = ledger.contents().group_high_watermark(name);
@@ -85,20 +85,23 @@ impl GroupsMeetDeadlines {
                 let Some(member) = group.members.get(&**id) else { continue };
                 let since = serving_since(ledger, name, member.client).max(seen_at);
                 if let Some(late) = missed(ledger, name, since.max(member.spoke_at), silence_max(group, member)) {
-                    return Err(format!("{id} is still a member of {name}, and has been silent {late}"));
+                    return fail!(group(name), "{id} is still a member of {name}, and has been silent {late}");
                 }
                 // A classic member first has to rejoin and to sync, and has a timeout for each.
                 let is_revoking =
                     member.joined.is_some() && current.pending_revocation.values().any(|it| !it.is_empty());
                 if is_revoking && let Some(late) = missed(ledger, name, since, group.rebalance_timeout) {
-                    return Err(format!("{id} is still a member of {name}, and has not revoked its partitions {late}"));
+                    return fail!(
+                        group(name),
+                        "{id} is still a member of {name}, and has not revoked its partitions {late}"
+                    );
                 }
             }
         }
         Ok(())
     }
 
-    fn check_rebalance(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Result<(), String> {
+    fn check_rebalance(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Verdict {
         let unanswered = self.unanswered.entry(client).or_default();
         if *exchange.stage() == RequestStage::Sent {
             *unanswered += 1;
@@ -116,12 +119,12 @@ impl GroupsMeetDeadlines {
         }
         let since = answering_since(ledger, name, Some(client), exchange.broker).max(exchange.sent_at);
         let late = missed(ledger, name, since, group.rebalance_timeout);
-        late.map_or(Ok(()), |late| Err(format!("{exchange} has waited for the rebalance of {name} {late}")))
+        late.map_or(Ok(()), |late| fail!(group(name), "{exchange} has waited for the rebalance of {name} {late}"))
     }
 }
 
 /// Checks a Heartbeat without an error against the members of its generation.
-fn check_classic_group(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
+fn check_classic_group(ledger: &Ledger, exchange: &Exchange) -> Verdict {
     let name = exchange.request().text("group_id");
     let record = ledger.groups.classic(name).next_back().and_then(|(_, value)| value);
     let record = record.filter(|record| Some(record.generation.0) == exchange.generation());
@@ -133,14 +136,14 @@ fn check_classic_group(ledger: &Ledger, exchange: &Exchange) -> Result<(), Strin
         let since = since.max(member.spoke_at).max(group.rebalanced_at);
         let in_flight = ledger.now - exchange.sent_at;
         if let Some(late) = missed(ledger, name, since, silence_max(group, member) + in_flight) {
-            return Err(format!("{name} is stable with {id}, which has been silent {late}"));
+            return fail!(group(name), "{name} is stable with {id}, which has been silent {late}");
         }
     }
     Ok(())
 }
 
 impl Check for GroupsMeetDeadlines {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
         if exchange.is(&[api::JOIN_GROUP, api::SYNC_GROUP]) {
             self.check_rebalance(ledger, observed.broker, exchange)?;

@@ -7,7 +7,7 @@
 
 use super::{Schedule, overdue};
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use collections::SortedMap;
 use metadata::config::broker_keys;
@@ -37,7 +37,7 @@ struct ActiveFault {
 }
 
 impl HungDirectoriesFail {
-    fn check_hang(&self, ledger: &Ledger, node: i32, directories_max: usize) -> Result<(), String> {
+    fn check_hang(&self, ledger: &Ledger, node: i32, directories_max: usize) -> Verdict {
         let id = BrokerId(node);
         let has_other_fault = self.faults.values().filter(|fault| fault.nodes.contains(&node)).count() > 1;
         let is_in_service =
@@ -49,14 +49,14 @@ impl HungDirectoriesFail {
             .map(|key| ledger.health.timeout(key));
         match overdue(ledger, self.changed_at.max(ledger.availability().deciding_since(&[], id)), timeout.iter().sum())
         {
-            Some(late) => Err(format!("broker {id} still has a log directory that has hung {late}")),
+            Some(late) => fail!(Node(id), "broker {id} still has a log directory that has hung {late}"),
             None => Ok(()),
         }
     }
 }
 
 impl Check for HungDirectoriesFail {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::FaultBegan { id, kind, impairs, .. }) => {
                 let nodes = impairs.hosts();

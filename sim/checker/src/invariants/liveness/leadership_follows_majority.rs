@@ -13,7 +13,7 @@
 
 use super::{Schedule, overdue};
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use collections::SortedMap;
 use metadata::config::broker_keys;
@@ -93,7 +93,7 @@ impl LeadershipFollowsMajority {
 }
 
 impl Check for LeadershipFollowsMajority {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let timeout = *self.timeout.get_or_insert_with(|| {
             let election = ledger.health.timeout(broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS);
             ledger.health.timeout(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS).max(2 * election)
@@ -111,7 +111,7 @@ impl Check for LeadershipFollowsMajority {
             _ if self.schedule.is_due(ledger) => violation = self.deposed_leader(ledger, timeout),
             _ => {}
         }
-        violation.map_or(Ok(()), Err)
+        violation.map_or(Ok(()), |what| fail!(Quorum, "{what}"))
     }
 }
 

@@ -14,7 +14,7 @@
 
 use super::CHECK_INTERVAL;
 use crate::event::{ClientEvent, ClusterEvent, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{BACKOFF, CoreStatus};
 use crate::time::{SimTime, in_seconds};
 use collections::SortedMap;
@@ -65,7 +65,7 @@ struct ProgressUnderMinorityFault {
 
 impl ProgressUnderMinorityFault {
     /// Checks that no producer has waited for a healthy core longer than the limit.
-    fn check_progress(&mut self, ledger: &Ledger, now: SimTime) -> Result<(), String> {
+    fn check_progress(&mut self, ledger: &Ledger, now: SimTime) -> Verdict {
         self.next_check = now + CHECK_INTERVAL;
         if ledger.metadata.image.security.quotas().any(|(_, quotas)| quotas.contains_key(&QuotaKind::ProducerByteRate))
         {
@@ -96,9 +96,10 @@ impl ProgressUnderMinorityFault {
                 self.catching_up_at.get(flow).copied().unwrap_or(SimTime::START).clamp(since, since + CATCH_UP);
             if now > ready_at + STALL_MAX + self.extra_lag + ledger.setup.failover_allowance {
                 let seconds = in_seconds(now - since);
-                return Err(format!(
+                return fail!(
+                    Partition(*tp),
                     "{tp} has sent a producer no acknowledgement for {seconds:.1} s, and {tag} is pending"
-                ));
+                );
             }
         }
         Ok(())
@@ -140,7 +141,7 @@ impl ProgressUnderMinorityFault {
 }
 
 impl Check for ProgressUnderMinorityFault {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         // The next controller starts every session anew (`ClusterControlManager.activate`), and so the failover too.
         if let AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) =
             observed.event
@@ -168,10 +169,10 @@ impl Check for ProgressUnderMinorityFault {
         self.check_progress(ledger, observed.at)
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let at = observed.at;
         match observed.event {
-            AnyEvent::Simulator(ClusterEvent::Stalled { what }) => return Err(what.clone()),
+            AnyEvent::Simulator(ClusterEvent::Stalled { what }) => return fail!(Cluster, "{what}"),
             AnyEvent::Simulator(ClusterEvent::Healed) => self.healed = true,
             AnyEvent::Simulator(ClusterEvent::Built { replica_lag_ms, .. }) => {
                 self.extra_lag = Duration::from_millis(*replica_lag_ms).saturating_sub(BASE_LAG);

@@ -8,7 +8,7 @@
 
 use super::{Schedule, overdue};
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use collections::SortedMap;
 use metadata::config::broker_keys;
@@ -61,7 +61,7 @@ impl ResumedDisksReturn {
         }
     }
 
-    fn check_broker(&self, ledger: &Ledger, node: i32, resumed_at: SimTime) -> Result<(), String> {
+    fn check_broker(&self, ledger: &Ledger, node: i32, resumed_at: SimTime) -> Verdict {
         let id = BrokerId(node);
         let image = &ledger.metadata.image;
         // The hang itself lasts until the restart.
@@ -75,14 +75,14 @@ impl ResumedDisksReturn {
         let timeout = WATCH_TIME + turns + ledger.health.timeout(broker_keys::BROKER_SESSION_TIMEOUT_MS);
         let since = resumed_at.max(self.changed_at).max(ledger.availability().deciding_since(&[], id));
         match overdue(ledger, since, timeout) {
-            Some(late) => Err(format!("broker {id} does not restart, although its disks have answered {late}")),
+            Some(late) => fail!(Node(id), "broker {id} does not restart, although its disks have answered {late}"),
             None => Ok(()),
         }
     }
 }
 
 impl Check for ResumedDisksReturn {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if let AnyEvent::Simulator(event) = observed.event {
             self.observe(event, observed.at);
         }

@@ -4,7 +4,7 @@
 //! This file only reports the result. The simulator does the waiting, in `sim/src/run/ending.rs`. It also waits for
 //! reassignments and share groups, and asks less of a partition that has lost more replicas than it can spare.
 
-use crate::invariants::{ExemptionScope, InHistory, Invariant, Ledger, RunEnd};
+use crate::invariants::{ExemptionScope, InHistory, Invariant, Ledger, RunEnd, Verdict};
 
 /// Reports a cluster that did not recover before the deadline.
 pub const INVARIANT: Invariant = Invariant {
@@ -15,8 +15,8 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::at_end(at_end)
 };
 
-fn at_end(_ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
-    end.unsettled.clone().map_or(Ok(()), Err)
+fn at_end(_ledger: &mut Ledger, end: &RunEnd) -> Verdict {
+    end.unsettled.as_ref().map_or(Ok(()), |why| fail!(Cluster, "{why}"))
 }
 
 #[cfg(test)]

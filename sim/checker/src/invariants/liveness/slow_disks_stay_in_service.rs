@@ -10,7 +10,7 @@
 //! timeout, because a clock may be fast, and counts from the first hang of the run.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::{SECOND, SimTime};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
@@ -52,14 +52,16 @@ fn shortest(ledger: &Ledger, key: BrokerKey<Duration>) -> Duration {
     ledger.setup.property_range(key).0
 }
 
-fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let is_calm_since = |at: SimTime| ledger.health.metadata_changed_at + SECOND < at;
     match observed.event {
         AnyEvent::Exchange(exchange)
             if is_calm_since(exchange.sent_at) && ledger.objects.healthy_since() <= exchange.sent_at =>
         {
             let failed = exchange.answers().into_iter().find(|entry| entry.error() == ErrorCode::KafkaStorageError);
-            failed.map_or(Ok(()), |entry| Err(format!("{exchange} got a storage error for {entry} from a slow disk")))
+            failed.map_or(Ok(()), |entry| {
+                fail!(answer(ledger, exchange, &entry), "{exchange} got a storage error for {entry} from a slow disk")
+            })
         }
         AnyEvent::Replica(ReplicaEvent::IsrProposed { partition, isr, proposed, .. })
             if !ledger.setup.has_heavy_load =>
@@ -68,14 +70,16 @@ fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), 
             let had_time = lag_max >= CATCH_UP_TIME + CATCH_UP_DELAYS * ledger.health.delay_max()
                 && is_calm_since(ledger.now.saturating_sub(lag_max));
             let removed = isr.difference(proposed).next().filter(|_| had_time);
-            removed.map_or(Ok(()), |id| Err(format!("{partition}: slow appends push follower {id} out of the ISR")))
+            removed.map_or(Ok(()), |id| {
+                fail!(Replica(*id, *partition), "{partition}: slow appends push follower {id} out of the ISR")
+            })
         }
         _ => Ok(()),
     }
 }
 
 impl SlowDisksStayInService {
-    fn check_hung(&self, ledger: &Ledger) -> Result<(), String> {
+    fn check_hung(&self, ledger: &Ledger) -> Verdict {
         let Some(((_, _, before), began_at)) = ledger.metadata.new_record.as_ref().zip(self.began_at) else {
             return Ok(());
         };
@@ -88,13 +92,17 @@ impl SlowDisksStayInService {
         let has_lost =
             |id: &&i32| count(&ledger.metadata.image, **id).is_some_and(|now| Some(now) < count(before, **id));
         self.impaired.iter().find(has_lost).map_or(Ok(()), |id| {
-            Err(format!("broker {id} fails a log directory that has hung for only {} ms", hung_for.as_millis()))
+            fail!(
+                Node(BrokerId(*id)),
+                "broker {id} fails a log directory that has hung for only {} ms",
+                hung_for.as_millis()
+            )
         })
     }
 }
 
 impl Check for SlowDisksStayInService {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::FaultBegan { id, impairs, .. }) => {
                 self.active.insert(*id);

@@ -11,7 +11,7 @@
 //! write. Each deadline has a few seconds of slack, and starts again after a fault on a node that it needs.
 
 use super::{Schedule, overdue};
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use crate::time::SimTime;
 use collections::SortedMap;
@@ -101,7 +101,7 @@ fn has_known_leaders(ledger: &Ledger, broker: BrokerId, partitions: [TopicPartit
 }
 
 impl TransactionsMeetDeadlines {
-    fn check_deadlines(&self, ledger: &Ledger) -> Result<(), String> {
+    fn check_deadlines(&self, ledger: &Ledger) -> Verdict {
         for (id, phase) in &self.phases {
             let Some((stored, log)) = ledger.transactions.get(id).zip(ledger.metadata.transaction_partition(id)) else {
                 continue;
@@ -123,7 +123,7 @@ impl TransactionsMeetDeadlines {
                         && ledger.exemptions.grant(Exemption::LostTransactionState)
             };
             if let Some(late) = late.filter(|_| !is_excused()) {
-                return Err(format!("the transaction of {id} has stayed {} {late}", stored.state));
+                return fail!(transaction(id), "the transaction of {id} has stayed {} {late}", stored.state);
             }
         }
         Ok(())
@@ -131,7 +131,7 @@ impl TransactionsMeetDeadlines {
 }
 
 impl Check for TransactionsMeetDeadlines {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         for change in &ledger.transactions.newly_committed {
             let [before, after] =
                 [&change.before, &change.after].map(|it| it.as_ref().map(|it| (it.state, it.producer)));

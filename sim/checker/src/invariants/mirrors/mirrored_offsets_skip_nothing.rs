@@ -4,7 +4,7 @@
 //! A consumer that has moved commits what it has read in the mirror. `moved_groups_stay_ahead` is about those commits.
 
 use crate::event::{MIRROR_PREFIX, MOVED_METADATA};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::SortedMap;
 use groups::{
@@ -28,7 +28,7 @@ struct MirroredOffsetsSkipNothing {
 }
 
 impl Check for MirroredOffsetsSkipNothing {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Replica(event) = observed.event else { return Ok(()) };
         let records = match event {
             ReplicaEvent::GroupsWritten { records, .. } => &records[..],
@@ -40,7 +40,7 @@ impl Check for MirroredOffsetsSkipNothing {
 }
 
 impl MirroredOffsetsSkipNothing {
-    fn check_record(&mut self, ledger: &Ledger, record: &Record) -> Result<(), String> {
+    fn check_record(&mut self, ledger: &Ledger, record: &Record) -> Verdict {
         let Record::Offset { group, topic, partition, value: Some(commit) } = record else { return Ok(()) };
         if commit.metadata == MOVED_METADATA {
             return Ok(());
@@ -66,7 +66,7 @@ impl MirroredOffsetsSkipNothing {
         } else {
             return Ok(());
         };
-        Err(format!("{tp}: group {group} gets the offset {offset}, {what}"))
+        fail!(Read(group.to_string(), tp, offset), "{tp}: group {group} gets the offset {offset}, {what}")
     }
 }
 

@@ -10,7 +10,7 @@
 
 use super::retention::RetentionHistory;
 use crate::event::{MIRROR_PREFIX, MirrorClaim, MirrorEvent};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
@@ -36,7 +36,7 @@ struct MirrorsEndForAReason {
 }
 
 impl Check for MirrorsEndForAReason {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         for (tp, batch) in &ledger.committed.new_batches {
             if ledger.mirrors.is_source(tp.topic_id) {
                 self.committed_at.insert((*tp, batch.last_offset), ledger.now);
@@ -51,7 +51,7 @@ impl Check for MirrorsEndForAReason {
         if self.is_true(ledger, event) {
             return Ok(());
         }
-        Err(format!("the copier of {} reports {:?}, which the logs do not bear out", event.topic, event.claim))
+        fail!(Cluster, "the copier of {} reports {:?}, which the logs do not bear out", event.topic, event.claim)
     }
 }
 

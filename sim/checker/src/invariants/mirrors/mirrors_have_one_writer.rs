@@ -2,7 +2,7 @@
 //! would stand for two records.
 
 use super::MirrorWrite;
-use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 
@@ -22,7 +22,7 @@ struct MirrorsHaveOneWriter {
 }
 
 impl Check for MirrorsHaveOneWriter {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let Some(MirrorWrite { tp, topic, batch, earlier, is_copied }) = MirrorWrite::of(ledger, observed) else {
             return Ok(());
         };
@@ -30,11 +30,11 @@ impl Check for MirrorsHaveOneWriter {
         if !is_copied {
             self.produced.insert((tp, offset, batch.leader_epoch));
             if !topic.is_promoted {
-                return Err(format!("{tp}: a producer appends at offset {offset} before the promotion"));
+                return fail!(offset(tp, offset), "{tp}: a producer appends at offset {offset} before the promotion");
             }
         } else if earlier.last().is_some_and(|last| self.produced.contains(&(tp, last.base_offset, last.leader_epoch)))
         {
-            return Err(format!("{tp}: a copier appends at offset {offset} after a producer"));
+            return fail!(offset(tp, offset), "{tp}: a copier appends at offset {offset} after a producer");
         }
         Ok(())
     }

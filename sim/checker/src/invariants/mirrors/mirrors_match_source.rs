@@ -16,7 +16,7 @@
 //! consumer, the copier may read the value from one replica and miss the tombstone on another.
 
 use super::{MirrorWrite, retention::RetentionHistory};
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Batch, Batches, Visibility, WrittenRecord};
 use crate::time::whole_millis;
 use collections::{SortedMap, SortedSet};
@@ -41,7 +41,7 @@ struct MirrorsMatchSource {
 }
 
 impl Check for MirrorsMatchSource {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let ledger = &*ledger;
         let now_ms = ledger.setup.start_date_ms + whole_millis(ledger.now.since_start()) as i64;
         for (tp, batch) in &ledger.committed.new_batches {
@@ -53,7 +53,7 @@ impl Check for MirrorsMatchSource {
         let Some(write) = MirrorWrite::of(ledger, observed).filter(|write| write.is_copied) else { return Ok(()) };
         let source = write.topic.source_of(write.tp);
         let Some(committed) = ledger.committed.get(source) else {
-            return Err(format!("{}: a copier appends, but {source} has never had a leader", write.tp));
+            return fail!(Partition(write.tp), "{}: a copier appends, but {source} has never had a leader", write.tp);
         };
         let first_copy_end = self.first_copy_ends.entry(write.tp).or_default();
         if !write.batch.is_lead_in() && was_empty(ledger, &write) {
@@ -62,8 +62,10 @@ impl Check for MirrorsMatchSource {
         let is_first_copy = write.batch.base_offset < *first_copy_end;
 
         let comparison = Comparison { ledger, write: &write, source, log: &committed.log, is_first_copy };
-        let verdict = comparison.check(!self.postdated.contains(&source));
-        verdict.map_err(|what| format!("{}: the batch at offset {} {what}", write.tp, write.batch.base_offset))
+        let verdict = comparison.compare(!self.postdated.contains(&source));
+        verdict.map_err(|what| {
+            failure!(Partition(write.tp), "{}: the batch at offset {} {what}", write.tp, write.batch.base_offset)
+        })
     }
 }
 
@@ -90,7 +92,7 @@ struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    fn check(&self, has_true_timestamps: bool) -> Result<(), String> {
+    fn compare(&self, has_true_timestamps: bool) -> Result<(), String> {
         let batch = self.write.batch;
         if batch.producer_id != ProducerId::NONE {
             return Err(format!("has the producer id {}", batch.producer_id));

@@ -6,7 +6,7 @@
 //! if the commit was lost or has expired.
 
 use crate::event::{MIRROR_PREFIX, MOVED_GROUP, MOVED_METADATA};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
@@ -34,14 +34,14 @@ struct GroupMove {
 }
 
 impl Check for MovedGroupsStayAhead {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Replica(ReplicaEvent::GroupsWritten { records, .. }) = observed.event else { return Ok(()) };
         records.iter().try_for_each(|record| self.check_record(ledger, record))
     }
 }
 
 impl MovedGroupsStayAhead {
-    fn check_record(&mut self, ledger: &Ledger, record: &Record) -> Result<(), String> {
+    fn check_record(&mut self, ledger: &Ledger, record: &Record) -> Verdict {
         let Record::Offset { group, topic, partition, value } = record else { return Ok(()) };
         if group.strip_prefix(MIRROR_PREFIX) != Some(MOVED_GROUP) {
             return Ok(());
@@ -59,7 +59,7 @@ impl MovedGroupsStayAhead {
         if offset >= *lowest || ledger.health.all_undisturbed_since() > *began_at || ledger.losses.has_any_loss() {
             return Ok(());
         }
-        Err(format!("{topic}-{partition}: a copier takes group {group} back from offset {lowest} to {offset}"))
+        fail!(group(group), "{topic}-{partition}: a copier takes group {group} back from offset {lowest} to {offset}")
     }
 }
 

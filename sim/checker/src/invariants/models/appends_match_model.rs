@@ -28,7 +28,7 @@ mod verifications;
 use super::ReferenceModel;
 use crate::{
     event::Inspection,
-    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::{Batch, ServedRequest},
 };
 use broker_events::ReplicaEvent;
@@ -117,7 +117,7 @@ impl ReferenceModel for AppendModel {
         ledger: &Ledger,
         observed: &ObservedEvent<'_>,
         cause: Option<(&ServedRequest, &mut PendingWrites)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         self.histories.observe(ledger, observed);
 
         let broker = observed.broker;
@@ -130,29 +130,35 @@ impl ReferenceModel for AppendModel {
                     let offsets = offset_range(batch.base_offset, batch.last_offset);
                     let Batch { leader_epoch, base_sequence, kind, .. } = batch;
                     let header = format!("leader epoch {leader_epoch}, {}, sequence {base_sequence}", batch.producer());
-                    format!("{partition}: leader {broker} appends {offsets} ({header}, {}), {what}", kind_text(*kind))
+                    failure!(
+                        Replica(broker, *partition),
+                        "{partition}: leader {broker} appends {offsets} ({header}, {}), {what}",
+                        kind_text(*kind)
+                    )
                 })
             }
             AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, producers, .. }) => {
                 self.decisions.remove(&(broker, *partition));
                 let verdict = self.judge_new_leader(ledger, (broker, *partition), producers);
-                verdict.map_err(|what| format!("{partition}: new leader {broker} {what}"))
+                verdict.map_err(|what| failure!(Replica(broker, *partition), "{partition}: new leader {broker} {what}"))
             }
             AnyEvent::Inspection(Inspection::RewrittenLog { in_use: Some(tp), state, log }) => {
                 let verdict = self.judge_rewritten(ledger, observed.at, (broker, *tp), state, log);
-                verdict.map_err(|what| format!("{tp} on broker {broker}, after its {}: {what}", state.after))
+                verdict.map_err(|what| {
+                    failure!(Replica(broker, *tp), "{tp} on broker {broker}, after its {}: {what}", state.after)
+                })
             }
             _ => Ok(()),
         }
     }
 
-    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, pending: PendingWrites) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, pending: PendingWrites) -> Verdict {
         if request.is_mirror_append() {
             return Ok(());
         }
         self.refusals.note_response(ledger, request);
         produce::judge_response(ledger, request, &pending.batches, &self.refusals)?;
-        markers::judge_response(request, &pending.markers)?;
+        markers::judge_response(request, &pending.markers).map_err(|what| failure!(Node(request.node), "{what}"))?;
         self.judge_description(ledger, request)
     }
 }

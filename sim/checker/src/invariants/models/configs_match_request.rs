@@ -15,7 +15,7 @@
 use super::{ReferenceModel, envelopes};
 use crate::{
     event::RequestId,
-    invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::ServedRequest,
 };
 use collections::{SortedMap, SortedSet};
@@ -198,7 +198,7 @@ fn configs_in(image: &Image, topic: &str) -> Option<Configs> {
 }
 
 impl ConfigModel {
-    fn check_record(&mut self, topic: &str, name: &str, value: Option<&String>) -> Result<(), String> {
+    fn check_record(&mut self, topic: &str, name: &str, value: Option<&String>) -> Verdict {
         let mut causes = Vec::new();
         for change in self.open.values_mut().flatten().filter(|change| change.topic == topic && !change.only_validates)
         {
@@ -210,7 +210,7 @@ impl ConfigModel {
             }
         }
         match &mut causes[..] {
-            [] => return Err(format!("{name} of {topic} becomes {value:?}, which no valid request has asked for")),
+            [] => return fail!(Quorum, "{name} of {topic} becomes {value:?}, which no valid request has asked for"),
             [only] => only.is_only_cause = true,
             _ => {}
         }
@@ -260,7 +260,7 @@ impl ReferenceModel for ConfigModel {
         ledger: &Ledger,
         _observed: &ObservedEvent<'_>,
         _cause: Option<(&ServedRequest, &mut bool)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let Some((offset, record, before)) = &ledger.metadata.new_record else { return Ok(()) };
         let topic = match record {
             Record::Topic { name, .. } => name.to_string(),
@@ -282,7 +282,7 @@ impl ReferenceModel for ConfigModel {
         Ok(())
     }
 
-    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, _is_read: bool) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, _is_read: bool) -> Verdict {
         let mut undecided = Vec::new();
         for change in self.open.remove(&served.id).unwrap_or_default() {
             match result_for(served, &change.topic).filter(|code| !envelopes::UNDECIDED.contains(code)) {
@@ -292,7 +292,7 @@ impl ReferenceModel for ConfigModel {
                 Some(code) => {
                     let TopicChange { topic, entries, .. } = &change;
                     let states = states_during(&self.histories, &change);
-                    return Err(format!("returns {code} for {entries:?} of {topic}, whose configs were {states:?}"));
+                    return fail!(Quorum, "returns {code} for {entries:?} of {topic}, whose configs were {states:?}");
                 }
             }
         }

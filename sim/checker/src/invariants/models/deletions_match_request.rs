@@ -14,7 +14,7 @@
 
 use super::ReferenceModel;
 use crate::{
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::{ServedLog, ServedRequest},
 };
 use collections::SortedMap;
@@ -163,7 +163,7 @@ impl ReferenceModel for RecordDeletions {
         _: &Ledger,
         observed: &ObservedEvent<'_>,
         cause: Option<(&ServedRequest, &mut Vec<Deletion>)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let AnyEvent::Log(
             LogEvent::StartAdvanced { partition, to: start, .. }
             | LogEvent::Restarted { partition, at: start }
@@ -178,12 +178,15 @@ impl ReferenceModel for RecordDeletions {
         if let Some((request, deletions)) = cause
             && !deletions.iter().any(|deletion| deletion.target == Some((*partition, *start)))
         {
-            return Err(format!("{request} deletes {partition} up to {start}, which it must not"));
+            return fail!(
+                Replica(observed.broker, *partition),
+                "{request} deletes {partition} up to {start}, which it must not"
+            );
         }
         Ok(())
     }
 
-    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, mut deletions: Vec<Deletion>) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, mut deletions: Vec<Deletion>) -> Verdict {
         let Some(response) = request.response::<DeleteRecordsRequest>() else { return Ok(()) };
         self.update_low_watermarks(ledger, request.node, &mut deletions);
 
@@ -199,8 +202,14 @@ impl ReferenceModel for RecordDeletions {
                     "a deletion from before tiered storage succeeds without a manifest"
                 );
                 let compared = deletion.compare(ErrorCode::from_wire(result.error_code), Offset(result.low_watermark));
-                compared
-                    .map_err(|what| format!("returns for {}-{} {what}", topic.name.as_str(), result.partition_index))?;
+                compared.map_err(|what| {
+                    failure!(
+                        replica_or_node(request.node, deletion.target.map(|(tp, _)| tp)),
+                        "returns for {}-{} {what}",
+                        topic.name.as_str(),
+                        result.partition_index
+                    )
+                })?;
             }
         }
         Ok(())

@@ -20,7 +20,7 @@ mod tests;
 mod topics;
 
 use super::ReferenceModel;
-use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger};
+use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, Verdict};
 use crate::ledger::ServedRequest;
 use metadata::image::{BrokerImage, Image};
 use protocol::{
@@ -73,14 +73,14 @@ impl ReferenceModel for DescriptionsMatchMetadata {
     /// These handlers read the metadata in their last poll.
     type Expected = ();
 
-    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, (): ()) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, (): ()) -> Verdict {
         if served.plane != Plane::Client {
             return Ok(());
         }
         let image = ledger.metadata.published_by(served.node);
-        if let Some((request, response)) = messages_of::<MetadataRequest>(served) {
-            topics::check_metadata(ledger, served, request, response)?;
-            check_brokers(image, served.version(), response)
+        let verdict = if let Some((request, response)) = messages_of::<MetadataRequest>(served) {
+            topics::check_metadata(ledger, served, request, response)
+                .and_then(|()| check_brokers(image, served.version(), response))
         } else if let Some((request, response)) = messages_of::<DescribeTopicPartitionsRequest>(served) {
             topics::check_page(ledger, served, request, response)
         } else if let Some((request, response)) = messages_of::<DescribeClusterRequest>(served) {
@@ -91,7 +91,8 @@ impl ReferenceModel for DescriptionsMatchMetadata {
             configs::check(ledger, served.node, request, response)
         } else {
             Ok(())
-        }
+        };
+        verdict.map_err(|what| failure!(Node(served.node), "{what}"))
     }
 }
 

@@ -22,7 +22,7 @@ use super::{
     replica_errors::{UNAVAILABLE, must_be_available},
 };
 use crate::{
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    invariants::{AnyEvent, EventKind, ExemptionScope, Failure, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::{ServedLog, ServedRequest},
 };
 use answers::{FetchAnswer, FetchOutcome, Fetcher};
@@ -145,8 +145,9 @@ impl PartitionFetch {
         if described.is_empty() { "an error".to_owned() } else { described.join(" or ") }
     }
 
-    fn violation(&self, fetcher: Fetcher, what: &str) -> String {
-        format!("reads {} for {fetcher}, and {what}", self.asked)
+    fn violation(&self, ledger: &Ledger, fetcher: Fetcher, what: &str) -> Failure {
+        let tp = self.asked.key.find_log(ledger, fetcher.broker).map(|log| log.tp);
+        failure!(replica_or_node(fetcher.broker, tp), "reads {} for {fetcher}, and {what}", self.asked)
     }
 }
 
@@ -158,7 +159,7 @@ struct PendingFetch {
     /// Sorted by their keys.
     partitions: Vec<PartitionFetch>,
     /// The violation, if the fetch was not woken when a partition got records.
-    overslept: Option<String>,
+    overslept: Option<Failure>,
 }
 
 impl PendingFetch {
@@ -167,20 +168,20 @@ impl PendingFetch {
     }
 
     /// Checks the partitions that a response has, and notes what the fetcher learns. Returns the bytes that it has used up.
-    fn check_entries(&mut self, ledger: &Ledger, fetcher: Fetcher, response: &FetchResponse) -> Result<usize, String> {
+    fn check_entries(&mut self, ledger: &Ledger, fetcher: Fetcher, response: &FetchResponse) -> Result<usize, Failure> {
         let mut response_bytes = 0;
         for topic in &response.responses {
             for entry in &topic.partitions {
                 let key = SessionPartitionKey::new(topic.topic_id, &topic.topic, entry.partition_index);
                 let Ok(at) = self.partitions.binary_search_by(|partition| partition.asked.key.cmp(&key)) else {
-                    return Err(format!("returns {key}, which was not requested"));
+                    return fail!(Node(fetcher.broker), "returns {key}, which was not requested");
                 };
                 let partition = &mut self.partitions[at];
                 let bytes = records::bytes_of(entry);
                 let room = partition.asked.bytes_max.min(fetcher.bytes_max.saturating_sub(response_bytes));
                 let checked = partition.check_entry(ledger, fetcher, entry);
                 let checked = checked.and_then(|()| records::check_size(bytes, room, response_bytes == 0));
-                checked.map_err(|what| partition.violation(fetcher, &what))?;
+                checked.map_err(|what| partition.violation(ledger, fetcher, &what))?;
 
                 response_bytes += bytes.len();
                 partition.is_in_response = true;
@@ -224,7 +225,7 @@ impl ReferenceModel for Fetches {
             if partition.answers.len() > earlier_answers
                 && let Err(what) = self.progress.check_woken(ledger, fetcher, partition)
             {
-                fetch.overslept = Some(partition.violation(fetcher, &what));
+                fetch.overslept = Some(partition.violation(ledger, fetcher, &what));
             }
         }
     }
@@ -234,7 +235,7 @@ impl ReferenceModel for Fetches {
         ledger: &Ledger,
         observed: &ObservedEvent<'_>,
         cause: Option<(&ServedRequest, &mut PendingFetch)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         self.progress.observe(observed);
         self.leaders.observe(ledger, observed)?;
         let Some((request, fetch)) = cause else { return Ok(()) };
@@ -268,7 +269,7 @@ impl ReferenceModel for Fetches {
         Ok(())
     }
 
-    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, mut fetch: PendingFetch) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, mut fetch: PendingFetch) -> Verdict {
         let Some(body) = request.request::<FetchRequest>() else { return Ok(()) };
         let Some(response) = request.response::<FetchRequest>() else { return Ok(()) };
         let fetcher = Fetcher::new(request, body);
@@ -276,18 +277,18 @@ impl ReferenceModel for Fetches {
         let epoch = body.session_epoch;
         match ErrorCode::from_wire(response.error_code) {
             ErrorCode::None if fetch.is_out_of_session => {
-                return Err(format!("accepts the wrong session epoch {epoch}"));
+                return fail!(Node(request.node), "accepts the wrong session epoch {epoch}");
             }
             ErrorCode::None => {}
             // A fetch that has waited gets this error if its session has ended meanwhile.
             ErrorCode::InvalidFetchSessionEpoch if !fetch.is_out_of_session && fetch.polls == 1 => {
-                return Err(format!("rejects the right session epoch {epoch}"));
+                return fail!(Node(request.node), "rejects the right session epoch {epoch}");
             }
             // A broker may evict a session at any time.
             ErrorCode::FetchSessionIdNotFound
             | ErrorCode::InvalidFetchSessionEpoch
             | ErrorCode::FetchSessionTopicIdError => return Ok(()),
-            code => return Err(format!("returns {code}, which is no error of a session")),
+            code => return fail!(Node(request.node), "returns {code}, which is no error of a session"),
         }
 
         let response_bytes = fetch.check_entries(ledger, fetcher, response)?;
@@ -296,7 +297,7 @@ impl ReferenceModel for Fetches {
         for partition in &fetch.partitions {
             let checked = if partition.is_in_response { Ok(()) } else { partition.check_omission() };
             let checked = checked.and_then(|()| self.progress.check_served(ledger, fetcher, partition, content));
-            checked.map_err(|what| partition.violation(fetcher, &what))?;
+            checked.map_err(|what| partition.violation(ledger, fetcher, &what))?;
         }
         // A fetch of a new partition waits for its leader before it reads anything.
         if let Some(violation) = fetch.overslept

@@ -36,7 +36,7 @@ mod timers;
 
 use super::ReferenceModel;
 use crate::event::{ClusterEvent, RequestId};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{BatchContents, Exemption, ServedRequest};
 use crate::time::SimTime;
 use answers::OwedAnswer;
@@ -114,7 +114,7 @@ struct Shard {
     incomplete_groups: SortedSet<GroupId>,
     /// A response that is right only if the shard had stopped serving, which no event shows. If the shard runs another
     /// operation without a reload, it had not.
-    suspicion: Option<String>,
+    suspicion: Option<Failure>,
 }
 
 /// One group during one poll of a request.
@@ -492,7 +492,7 @@ impl Coordinator {
         producer: Option<ProducerIdAndEpoch>,
         known_topics: &mut KnownTopics,
         mut cause: Option<(&ServedRequest, &mut Polls)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         // `one_coordinator` reports a write without a load.
         let Some(shard) = self.shards.get_mut(&tp) else { return Ok(()) };
         let served = cause.as_ref().map(|(served, _)| *served);
@@ -506,7 +506,8 @@ impl Coordinator {
             shard.note_unjudged(record);
             let group = shard.group_mut(id);
             let is_cleanup = group.is_topic_cleanup(record);
-            verdict = verdict.and(group.consumer.check_claims(record, heartbeat));
+            verdict = verdict
+                .and(group.consumer.check_claims(record, heartbeat).map_err(|what| failure!(group(id), "{what}")));
             group.apply(record, producer.map(|producer| producer.id));
             if !is_cleanup {
                 group.changed_until = Some((tp, end));
@@ -516,7 +517,7 @@ impl Coordinator {
             let is_offset = matches!(record, Record::Offset { value: Some(_), .. });
             let is_foreign = served.is_some() && poll.is_none() && member_group != Some(id) && !is_cleanup;
             if is_foreign || is_offset && !is_commit {
-                verdict = Err(format!("no request has asked for {record:?}"));
+                verdict = fail!(group(id), "no request has asked for {record:?}");
             }
             if let Some(poll) = poll.filter(|_| !is_cleanup) {
                 poll.written.push(record.clone());
@@ -569,7 +570,7 @@ impl Coordinator {
     }
 
     /// Checks the response to a request about membership.
-    fn check_answer(&mut self, ledger: &Ledger, served: &ServedRequest) -> Result<(), String> {
+    fn check_answer(&mut self, ledger: &Ledger, served: &ServedRequest) -> Verdict {
         let owed = self.answers.remove(&served.id);
         let Some((id, error)) = answers::group_of(served).zip(answers::error_of(served)) else { return Ok(()) };
         let id = id.as_str();
@@ -578,12 +579,13 @@ impl Coordinator {
             if served.is(&[api::HEARTBEAT]) && error.is_none() {
                 runtime::mark!("a coordinator that has not loaded its groups accepts a heartbeat");
                 if let Some(shard) = self.shard_of(id) {
-                    shard.suspicion = Some(format!("an earlier {served} succeeded without having asked {id}"));
+                    shard.suspicion =
+                        Some(failure!(group(id), "an earlier {served} succeeded without having asked {id}"));
                 }
                 return Ok(());
             }
             let settings = self.settings.get_or_insert_with(|| Settings::new(ledger, &self.image, served.node));
-            return answers::check_unserved(served, error, settings);
+            return answers::check_unserved(served, error, settings).map_err(|what| failure!(group(id), "{what}"));
         };
 
         if let Some(response) =
@@ -599,7 +601,7 @@ impl Coordinator {
             return Ok(());
         }
         let poll = self.start_poll(id);
-        Err(format!("{what}; {id} is {}", describe_group(&poll.before, &poll.classic)))
+        fail!(group(id), "{what}; {id} is {}", describe_group(&poll.before, &poll.classic))
     }
 
     /// Notes what the running operation is for.
@@ -658,7 +660,7 @@ impl ReferenceModel for GroupCoordinators {
         ledger: &Ledger,
         observed: &ObservedEvent<'_>,
         cause: Option<(&ServedRequest, &mut Polls)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         if let AnyEvent::Simulator(ClusterEvent::Started { broker }) = observed.event {
             self.brokers.remove(&BrokerId(*broker));
         }
@@ -690,7 +692,7 @@ impl ReferenceModel for GroupCoordinators {
         verdict
     }
 
-    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, mut polls: Polls) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, mut polls: Polls) -> Verdict {
         let coordinator = self.brokers.entry(served.node).or_default();
         if served.is(&answers::APIS) {
             return coordinator.check_answer(ledger, served);
@@ -706,10 +708,10 @@ impl ReferenceModel for GroupCoordinators {
 
             // The groups of a shard that does not serve are not listed.
             if listed.is_none_or(|listed| listed.iter().any(|listing| listing.group_id.as_str() == &**id)) {
-                return Err(what);
+                return fail!(group(id), "{what}");
             }
             if let Some(shard) = coordinator.shard_of(id).filter(|shard| Some(shard.loaded_at) == polls[0].loaded_at) {
-                shard.suspicion = Some(format!("an earlier {served} {what}"));
+                shard.suspicion = Some(failure!(group(id), "an earlier {served} {what}"));
             }
         }
         Ok(())
@@ -723,7 +725,7 @@ impl GroupCoordinators {
         node: BrokerId,
         event: &GroupOperationEvent,
         served: Option<&ServedRequest>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let coordinator = self.brokers.entry(node).or_default();
         match *event {
             GroupOperationEvent::TimersRun(tp) => coordinator.announce(tp, Announcement::Timers),

@@ -19,7 +19,7 @@
 use super::{ReferenceModel, envelopes};
 use crate::{
     event::RequestId,
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::ServedRequest,
     time::SimTime,
 };
@@ -130,7 +130,7 @@ fn next_state(
 }
 
 impl HeartbeatModel {
-    fn check_record(&mut self, record: &Record, before: &Image) -> Result<(), String> {
+    fn check_record(&mut self, record: &Record, before: &Image) -> Verdict {
         let (broker, states): (_, &[_]) = match record {
             Record::UnfenceBroker { broker_id, .. } => (*broker_id, &[NextState::Unfenced]),
             Record::FenceBroker { broker_id, .. } => (*broker_id, &[NextState::Fenced, NextState::FreeToShutDown]),
@@ -148,7 +148,7 @@ impl HeartbeatModel {
             *presumed_dead -= 1;
             return Ok(());
         }
-        Err(format!("no heartbeat of broker {broker} calls for {record:?}"))
+        fail!(Node(broker), "no heartbeat of broker {broker} calls for {record:?}")
     }
 
     /// Returns the offsets that a controller knew before a request arrived. It forgets them when it becomes active, or has
@@ -183,14 +183,14 @@ impl ReferenceModel for HeartbeatModel {
         ledger: &Ledger,
         observed: &ObservedEvent<'_>,
         _cause: Option<(&ServedRequest, &mut Self::Expected)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         if let AnyEvent::Controller(ControllerEvent::BrokerDead { broker_id, .. }) = observed.event {
             *self.presumed_dead.entry(*broker_id).or_default() += 1;
         }
         ledger.metadata.new_record.as_ref().map_or(Ok(()), |(_, record, before)| self.check_record(record, before))
     }
 
-    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, since: Option<MetadataOffset>) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, since: Option<MetadataOffset>) -> Verdict {
         let Some((request, since)) = served.request::<BrokerHeartbeatRequest>().zip(since) else { return Ok(()) };
         let Some(response) = served.response::<BrokerHeartbeatRequest>() else { return Ok(()) };
         let code = ErrorCode::from_wire(response.error_code);
@@ -205,7 +205,11 @@ impl ReferenceModel for HeartbeatModel {
             self.accepted
                 .insert(session, (MetadataOffset(request.current_metadata_offset), served.received_at..ledger.now));
             if response.is_caught_up != (request.current_metadata_offset >= request.broker_epoch) {
-                return Err(format!("returns is_caught_up={} for {request:?}", response.is_caught_up));
+                return fail!(
+                    Node(request.broker_id.into()),
+                    "returns is_caught_up={} for {request:?}",
+                    response.is_caught_up
+                );
             }
         }
 
@@ -224,10 +228,13 @@ impl ReferenceModel for HeartbeatModel {
             }
         }
         allowed.dedup();
-        Err(format!(
+        fail!(
+            Node(request.broker_id.into()),
             "returns {code}, is_fenced={} and should_shut_down={} to broker {}, which must become one of {allowed:?}",
-            response.is_fenced, response.should_shut_down, request.broker_id.0
-        ))
+            response.is_fenced,
+            response.should_shut_down,
+            request.broker_id.0
+        )
     }
 }
 

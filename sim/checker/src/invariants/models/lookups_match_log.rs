@@ -26,7 +26,7 @@ use super::{
     replica_errors::{UNAVAILABLE, must_be_available},
 };
 use crate::{
-    invariants::{EventKind, ExemptionScope, Invariant, Ledger},
+    invariants::{EventKind, ExemptionScope, Invariant, Ledger, Verdict},
     ledger::{ServedLog, ServedRequest},
 };
 use collections::SortedMap;
@@ -278,11 +278,12 @@ impl Lookups {
         index: i32,
         error_code: i16,
         found: Answer,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let Some(lookup) = self.0.get_mut(&(topic.to_owned(), index)) else {
-            return Err(format!("answers for {topic}-{index}, which was not requested"));
+            return fail!(Node(request.node), "answers for {topic}-{index}, which was not requested");
         };
         lookup.is_answered = true;
+        let tp = || ServedLog::find_by_name(ledger, request.node, topic, index).map(|log| log.tp);
         let actual = match ErrorCode::from_wire(error_code) {
             ErrorCode::None => found,
             code if JUDGED_ERRORS.contains(&code) => Answer::Error(code),
@@ -294,13 +295,23 @@ impl Lookups {
                 }
                 Answer::Error(code)
             }
-            code => return Err(format!("returns {code} for {topic}-{index}, which no lookup may get")),
+            code => {
+                return fail!(
+                    replica_or_node(request.node, tp()),
+                    "returns {code} for {topic}-{index}, which no lookup may get"
+                );
+            }
         };
         if lookup.is_unknown || lookup.answers.contains(&actual) {
             return Ok(());
         }
         let right: Vec<String> = lookup.answers.iter().map(Answer::to_string).collect();
-        Err(format!("looks up {} in {topic}-{index} and returns {actual}, not {}", lookup.argument, right.join(" or ")))
+        fail!(
+            replica_or_node(request.node, tp()),
+            "looks up {} in {topic}-{index} and returns {actual}, not {}",
+            lookup.argument,
+            right.join(" or ")
+        )
     }
 }
 
@@ -319,7 +330,7 @@ impl ReferenceModel for OffsetLookups {
         }
     }
 
-    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, mut lookups: Lookups) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, mut lookups: Lookups) -> Verdict {
         if let Some(response) = request.response::<ListOffsetsRequest>() {
             for topic in &response.topics {
                 for entry in &topic.partitions {
@@ -343,7 +354,7 @@ impl ReferenceModel for OffsetLookups {
         }
 
         match lookups.0.iter().find(|(_, lookup)| !lookup.is_answered) {
-            Some(((topic, index), _)) => Err(format!("has no answer for {topic}-{index}")),
+            Some(((topic, index), _)) => fail!(Node(request.node), "has no answer for {topic}-{index}"),
             None => Ok(()),
         }
     }

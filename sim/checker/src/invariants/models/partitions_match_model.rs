@@ -24,7 +24,7 @@ mod transition;
 use super::ReferenceModel;
 use crate::{
     event::{ClusterEvent, RequestId},
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::ServedRequest,
 };
 use collections::SortedMap;
@@ -57,7 +57,7 @@ struct PartitionModel {
 }
 
 impl PartitionModel {
-    fn check_batch(&mut self, ledger: &Ledger, term: u64) -> Result<(), String> {
+    fn check_batch(&mut self, ledger: &Ledger, term: u64) -> Verdict {
         let records = std::mem::take(&mut self.records);
         if records.is_empty() || self.is_just_restored {
             return Ok(());
@@ -84,7 +84,7 @@ impl PartitionModel {
         batch.check_nothing_is_due()
     }
 
-    fn check_change(&mut self, batch: &CommittedBatch<'_>, position: usize, tp: TopicPartition) -> Result<(), String> {
+    fn check_change(&mut self, batch: &CommittedBatch<'_>, position: usize, tp: TopicPartition) -> Verdict {
         let committed = &batch.records[position];
         let view = batch.view(&committed.before, tp);
         let new = committed.after.partition(tp).expect("a change does not remove its partition");
@@ -107,7 +107,7 @@ impl PartitionModel {
         }
 
         match &mut causes[..] {
-            [] if !is_reaction => return Err(unexplained(view, new, &allowed)),
+            [] if !is_reaction => return fail!(Partition(tp), "{}", unexplained(view, new, &allowed)),
             [only] => only.is_only_cause = !is_reaction,
             _ => {}
         }
@@ -162,7 +162,7 @@ impl ReferenceModel for PartitionModel {
         ledger: &Ledger,
         observed: &ObservedEvent<'_>,
         _cause: Option<(&ServedRequest, &mut bool)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         if let Some((_, record, before)) = ledger.metadata.new_record.clone() {
             self.records.push(CommittedRecord { before, record, after: ledger.metadata.image.clone() });
         }
@@ -180,7 +180,7 @@ impl ReferenceModel for PartitionModel {
         Ok(())
     }
 
-    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, _is_read: bool) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, _is_read: bool) -> Verdict {
         let Some(request) = self.open.remove(&served.id) else { return Ok(()) };
         responses::check_listing(ledger, served, &request)?;
         match responses::answers(ledger, served, &request) {

@@ -33,7 +33,7 @@ mod window;
 use super::ReferenceModel;
 use crate::{
     event::{ClusterEvent, Inspection, RequestId},
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::ServedRequest,
 };
 use broker_events::{ChangeCause, DeliveryAction, ReplicaEvent, ShareEvent};
@@ -102,7 +102,7 @@ impl ReferenceModel for ShareDelivery {
         ledger: &Ledger,
         observed: &ObservedEvent<'_>,
         cause: Option<(&ServedRequest, &mut Self::Expected)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let id = observed.broker;
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
@@ -119,10 +119,11 @@ impl ReferenceModel for ShareDelivery {
                 sessions.apply_arrival();
                 let open = sessions.count();
                 if counts.share_sessions != open {
-                    return Err(format!(
+                    return fail!(
+                        Node(id),
                         "broker {id} keeps {} share sessions, but {open} are open",
                         counts.share_sessions
-                    ));
+                    );
                 }
             }
             AnyEvent::Share(ShareEvent::Disconnected(peer)) => {
@@ -137,17 +138,19 @@ impl ReferenceModel for ShareDelivery {
                 let leader = LeaderContext::new(ledger, id, &key.group_id);
                 let exchange = cause.and_then(|(_, expected)| expected.as_mut());
                 let followed = broker.follow(&leader, key, action, exchange);
-                followed.map_err(|what| format!("{} in {}: broker {id} {what}", key.group_id, key.tp))?;
+                followed.map_err(|what| {
+                    failure!(SharePartition(key.clone()), "{} in {}: broker {id} {what}", key.group_id, key.tp)
+                })?;
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, expected: Self::Expected) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, expected: Self::Expected) -> Verdict {
         let broker = self.brokers.entry(request.node).or_default();
         if let Some(violation) = broker.violation.take() {
-            return Err(violation);
+            return fail!(Node(request.node), "{violation}");
         }
         let Some((exchange, response)) = expected.zip(ShareResponse::of(request)) else { return Ok(()) };
 
@@ -161,7 +164,7 @@ impl ReferenceModel for ShareDelivery {
         let leader = LeaderContext::new(ledger, request.node, &member.group);
         let verdict = exchange.judge(&leader, broker, &response);
         broker.stored.retain(|(id, _)| *id != request.id);
-        verdict.map_err(|what| format!("from {member} {what}"))
+        verdict.map_err(|what| failure!(group(&member.group), "from {member} {what}"))
     }
 }
 

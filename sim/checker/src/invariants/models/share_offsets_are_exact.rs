@@ -20,7 +20,7 @@ mod tests;
 
 use super::ReferenceModel;
 use crate::{
-    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::{Exemption, ServedRequest},
 };
 use broker_events::ReplicaEvent;
@@ -83,12 +83,12 @@ fn groups_of(request: &ServedRequest) -> Vec<&str> {
 
 /// Drops a violation if the coordinator's log of the group differs from the ledger's: compaction may have acted on
 /// records that were lost later.
-fn unless_lost(ledger: &Ledger, group: &str, verdict: Result<(), String>) -> Result<(), String> {
+fn unless_lost(ledger: &Ledger, group: &str, verdict: Result<(), String>) -> Verdict {
     if verdict.is_err() && ledger.exemption_rules().has_group_lost_state(group) {
         ledger.exemptions.grant(Exemption::LostGroupState);
         return Ok(());
     }
-    verdict.map_err(|what| format!("for {group} {what}"))
+    verdict.map_err(|what| failure!(group(group), "for {group} {what}"))
 }
 
 impl ReferenceModel for ShareOffsets {
@@ -123,7 +123,7 @@ impl ReferenceModel for ShareOffsets {
         ledger: &Ledger,
         observed: &ObservedEvent<'_>,
         mut cause: Option<(&ServedRequest, &mut Observations)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let broker = observed.broker;
         let mut verdict = Ok(());
         match observed.event {
@@ -139,10 +139,10 @@ impl ReferenceModel for ShareOffsets {
             }
             _ => {}
         }
-        verdict.map_err(|what| format!("broker {broker} {what}"))
+        verdict.map_err(|failure| failure.by(format_args!("broker {broker}")))
     }
 
-    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, seen: Observations) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, seen: Observations) -> Verdict {
         for (group, states) in &seen.groups {
             if states.iter().any(|state| state.is_incomplete) {
                 ledger.exemptions.grant(Exemption::UnreportedWrite);

@@ -31,7 +31,7 @@ mod tests;
 
 use super::ReferenceModel;
 use crate::{
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::ServedRequest,
 };
 use broker_events::TransactionEvent;
@@ -138,7 +138,7 @@ impl ReferenceModel for CoordinatorModel {
         ledger: &Ledger,
         observed: &ObservedEvent<'_>,
         cause: Option<(&ServedRequest, &mut Vec<Pending>)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let node = observed.broker;
         self.shards.observe(ledger, observed)?;
 
@@ -161,15 +161,16 @@ impl ReferenceModel for CoordinatorModel {
         Ok(())
     }
 
-    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, expected: Vec<Pending>) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, expected: Vec<Pending>) -> Verdict {
+        let of_node = |what| failure!(Node(request.node), "{what}");
         if request.is(&[api::LIST_TRANSACTIONS]) {
-            return self.listings.judge(ledger, request);
+            return self.listings.judge(ledger, request).map_err(of_node);
         }
-        let Some(answers) = messages::answers(request)? else { return Ok(()) };
+        let Some(answers) = messages::answers(request).map_err(of_node)? else { return Ok(()) };
         if let Some(init) = request.request::<InitProducerIdRequest>()
             && init.transactional_id.is_none()
         {
-            return self.judge_idempotent(init, &answers[0]);
+            return self.judge_idempotent(init, &answers[0]).map_err(of_node);
         }
 
         for (pending, answer) in expected.iter().zip(&answers) {
@@ -213,12 +214,12 @@ impl CoordinatorModel {
         position: LogPosition,
         record: &TransactionRecord,
         operations: &mut [Pending],
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let LogPosition { node, tp, .. } = position;
         let id = &record.id;
         let written = record.metadata.as_deref();
         let Some((stored, _)) = self.shards.lookup(ledger, node, id).filter(|(_, last)| last.tp == tp) else {
-            return Err(format!("node {node} writes {id} to {tp}, but does not coordinate it there"));
+            return fail!(transaction(id), "node {node} writes {id} to {tp}, but does not coordinate it there");
         };
 
         let unused = written.and_then(rules::new_producer).filter(|producer| !self.issued.contains(&producer.id));
@@ -230,11 +231,12 @@ impl CoordinatorModel {
             None => self.shards.check_unrequested(ledger, position, record),
         };
         if let Err(reason) = checked {
-            return Err(format!(
+            return fail!(
+                transaction(id),
                 "node {node} changes {id} from {} to {}, but {reason}",
                 describe(stored),
                 describe(written)
-            ));
+            );
         }
 
         if let Some(producer) = unused {
@@ -243,7 +245,7 @@ impl CoordinatorModel {
         self.shards.apply(ledger, position, record)
     }
 
-    fn judge_answer(&self, pending: &Pending, answer: &Answer) -> Result<(), String> {
+    fn judge_answer(&self, pending: &Pending, answer: &Answer) -> Verdict {
         if is_unavailable(answer) || is_denied(answer) && !pending.has_written {
             return Ok(());
         }
@@ -257,7 +259,7 @@ impl CoordinatorModel {
             is_right = true;
         }
         if is_right {
-            return Err(format!("answers {answer} for {id} before the record behind that is committed"));
+            return fail!(transaction(id), "answers {answer} for {id} before the record behind that is committed");
         }
 
         let mut expected: Vec<_> = pending.answers.iter().map(|(allowed, _)| allowed.to_string()).collect();
@@ -265,10 +267,10 @@ impl CoordinatorModel {
             expected.push(describe_decision(decision));
         }
         if expected.is_empty() {
-            return Err(format!("answers {answer} for {id}, but has not loaded it as its coordinator"));
+            return fail!(transaction(id), "answers {answer} for {id}, but has not loaded it as its coordinator");
         }
         let asked = operation.as_ref().map_or("an invalid request".to_owned(), ToString::to_string);
-        Err(format!("answers {answer} to {asked} for {id}, which calls for {}", expected.join(" or ")))
+        fail!(transaction(id), "answers {answer} to {asked} for {id}, which calls for {}", expected.join(" or "))
     }
 
     /// Any broker gives a producer without a transactional id an unused id, in epoch 0.

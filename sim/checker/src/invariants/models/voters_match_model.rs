@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     event::RequestId,
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::ServedRequest,
     time::SimTime,
 };
@@ -192,14 +192,15 @@ struct VoterModel {
 }
 
 impl VoterModel {
-    fn check_committed(&mut self, ledger: &Ledger, index: u64, after: &QuorumMembers) -> Result<(), String> {
+    fn check_committed(&mut self, ledger: &Ledger, index: u64, after: &QuorumMembers) -> Verdict {
         let Some(before) = index.checked_sub(1).and_then(|previous| ledger.raft.members_at(previous)) else {
             if after.voters.keys().copied().eq(ledger.setup.controller_ids()) {
                 return Ok(());
             }
-            return Err(format!(
+            return fail!(
+                Quorum,
                 "Raft entry {index} starts a dynamic quorum with other voters than configured: {after:?}"
-            ));
+            );
         };
         if before.voters == after.voters || self.is_join(before, after) {
             return Ok(());
@@ -207,7 +208,9 @@ impl VoterModel {
 
         let mut causes: Vec<_> = self.open.values_mut().filter(|open| open.change.explains(before, after)).collect();
         match &mut causes[..] {
-            [] => return Err(format!("Raft entry {index} changes {before:?} to {after:?}, which no request asks for")),
+            [] => {
+                return fail!(Quorum, "Raft entry {index} changes {before:?} to {after:?}, which no request asks for");
+            }
             [only] => only.is_committed = true,
             _ => {}
         }
@@ -221,14 +224,14 @@ impl VoterModel {
         })
     }
 
-    fn judge_change(&mut self, ledger: &Ledger, served: &ServedRequest, first: RaftEntryId) -> Result<(), String> {
+    fn judge_change(&mut self, ledger: &Ledger, served: &ServedRequest, first: RaftEntryId) -> Verdict {
         let Some((requested, answer)) = requested_change(ledger, served).zip(answer_to_change(served)) else {
             return Ok(());
         };
         let change = match requested {
             Ok(change) => change,
             Err(code) if code == answer => return Ok(()),
-            Err(code) => return Err(format!("returned {answer} for an invalid change of voters, instead of {code}")),
+            Err(code) => return fail!(Quorum, "returned {answer} for an invalid change of voters, instead of {code}"),
         };
         let is_committed = self.open.remove(&served.id).is_some_and(|open| open.is_committed);
         let ListedMembers { all, applied } = ListedMembers::since(ledger, served.node, first);
@@ -237,10 +240,10 @@ impl VoterModel {
             if all[..applied].windows(2).any(|pair| change.explains(&pair[0], &pair[1])) {
                 return Ok(());
             }
-            return Err(format!("confirmed {change:?} without committing it: its log has listed {all:?}"));
+            return fail!(Quorum, "confirmed {change:?} without committing it: its log has listed {all:?}");
         }
         if is_committed {
-            return Err(format!("returned {answer} for {change:?}, but has committed it"));
+            return fail!(Quorum, "returned {answer} for {change:?}, but has committed it");
         }
         for members in &all {
             let is_probe_failure =
@@ -249,11 +252,11 @@ impl VoterModel {
                 return Ok(());
             }
         }
-        Err(format!("returned {answer} for {change:?} without a reason: its log has listed {all:?}"))
+        fail!(Quorum, "returned {answer} for {change:?} without a reason: its log has listed {all:?}")
     }
 }
 
-fn judge_description(ledger: &Ledger, served: &ServedRequest, first: RaftEntryId) -> Result<(), String> {
+fn judge_description(ledger: &Ledger, served: &ServedRequest, first: RaftEntryId) -> Verdict {
     let Some(response) = envelopes::response::<DescribeQuorumRequest>(served) else { return Ok(()) };
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let Some(quorum) = partitions.find(|partition| partition.error_code == 0) else { return Ok(()) };
@@ -263,7 +266,7 @@ fn judge_description(ledger: &Ledger, served: &ServedRequest, first: RaftEntryId
     let leader = ledger.raft.active_in(term).filter(|_| !ledger.metadata.is_quorum_restored()).unwrap_or(node);
     if quorum.leader_id.0 != leader.0 || u64::try_from(quorum.leader_epoch) != Ok(term) {
         let named = format!("{} in term {}", quorum.leader_id.0, quorum.leader_epoch);
-        return Err(format!("named the leader {named}, instead of {leader} in term {term}"));
+        return fail!(Quorum, "named the leader {named}, instead of {leader} in term {term}");
     }
 
     let described =
@@ -292,7 +295,7 @@ fn judge_description(ledger: &Ledger, served: &ServedRequest, first: RaftEntryId
     if listed.iter().any(is_described) {
         Ok(())
     } else {
-        Err(format!("described {described:?}, but its log lists {listed:?}"))
+        fail!(Quorum, "described {described:?}, but its log lists {listed:?}")
     }
 }
 
@@ -329,7 +332,7 @@ impl ReferenceModel for VoterModel {
         ledger: &Ledger,
         observed: &ObservedEvent<'_>,
         _cause: Option<(&ServedRequest, &mut Self::Expected)>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let AnyEvent::Controller(event) = observed.event else { return Ok(()) };
         match event {
             ControllerEvent::JoinRequested { directory_id } => {
@@ -343,7 +346,7 @@ impl ReferenceModel for VoterModel {
         }
     }
 
-    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, first: Self::Expected) -> Result<(), String> {
+    fn judge(&mut self, ledger: &Ledger, served: &ServedRequest, first: Self::Expected) -> Verdict {
         let first = first.expect("the first poll has set it");
         judge_description(ledger, served, first)?;
         self.judge_change(ledger, served, first)

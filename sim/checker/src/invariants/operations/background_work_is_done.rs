@@ -21,7 +21,7 @@ mod coordinators;
 mod logs;
 
 use super::config_span;
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, liveness::overdue};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict, liveness::overdue};
 use crate::ledger::Replica;
 use crate::time::{SECOND, SimTime};
 use collections::SortedMap;
@@ -61,7 +61,7 @@ struct BackgroundWorkIsDone {
 }
 
 impl Check for BackgroundWorkIsDone {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         self.logs.observe(ledger, observed);
         self.coordinators.observe(ledger, observed);
         if ledger.now < self.next_at {
@@ -80,7 +80,7 @@ impl Check for BackgroundWorkIsDone {
             let listed_at = before.get(&work).copied().unwrap_or(ledger.now);
             self.listed_at.insert(work, listed_at);
             if let Some(late) = overdue(ledger, since.max(listed_at), timeout) {
-                return Err(format!("{tp}: broker {broker} has not {what} {late}"));
+                return fail!(Replica(broker, tp), "{tp}: broker {broker} has not {what} {late}");
             }
         }
         Ok(())

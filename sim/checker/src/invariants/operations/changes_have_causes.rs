@@ -14,7 +14,7 @@ mod coordinators;
 
 use super::config_span;
 use crate::event::{ClientEvent, ClusterEvent, Exchange};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::{SECOND, SimTime};
 use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
@@ -78,11 +78,11 @@ impl ChangesHaveCauses {
     }
 
     /// Describes what a metadata record changes without a cause.
-    fn uncaused(&self, ledger: &Ledger, record: &Record, before: &Image) -> Option<String> {
+    fn uncaused(&self, ledger: &Ledger, record: &Record, before: &Image) -> Option<Failure> {
         let tp = match record {
             Record::RemoveTopic { topic_id } => {
                 let is_requested = self.has_tenants || ledger.setup.has_service() || self.undecided_deletions > 0;
-                return (!is_requested).then(|| format!("topic {topic_id} is deleted"));
+                return (!is_requested).then(|| failure!(Cluster, "topic {topic_id} is deleted"));
             }
             Record::PartitionChange { topic_id, partition, .. } => {
                 TopicPartition { topic_id: *topic_id, partition: *partition }
@@ -98,12 +98,12 @@ impl ChangesHaveCauses {
             |id: &BrokerId| !self.suspected.contains(id) && ledger.health.undisturbed_since(&[*id]) == SimTime::START;
         if let Some(id) = old.isr.iter().find(|id| new.replicas.contains(id) && !new.isr.contains(id) && is_healthy(id))
         {
-            return Some(format!("{tp}: the controller removes broker {id} from the ISR"));
+            return Some(failure!(Replica(*id, tp), "{tp}: the controller removes broker {id} from the ISR"));
         }
         let deposed = old.leader.filter(|id| new.leader != Some(*id) && new.isr.contains(id))?;
         let is_balancing = new.leader == new.preferred_leader();
         (!is_balancing && !ledger.corruption.was_corrupt(deposed, tp))
-            .then(|| format!("{tp}: broker {deposed} loses its leadership"))
+            .then(|| failure!(Replica(deposed, tp), "{tp}: broker {deposed} loses its leadership"))
     }
 
     fn may_fence(&self, ledger: &Ledger, broker: BrokerId) -> bool {
@@ -135,7 +135,7 @@ impl ChangesHaveCauses {
     }
 
     /// Describes what an event changes without a cause.
-    fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Option<String> {
+    fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Option<Failure> {
         let node = observed.broker;
         match observed.event {
             AnyEvent::Exchange(exchange) => self.on_exchange(ledger, exchange),
@@ -143,7 +143,8 @@ impl ChangesHaveCauses {
             AnyEvent::Simulator(ClusterEvent::Operation(action)) => self.is_ending |= action.ends_run(),
             AnyEvent::Controller(ControllerEvent::BrokerDead { broker_id, .. }) => {
                 self.suspected.insert(*broker_id);
-                return (!self.may_fence(ledger, *broker_id)).then(|| format!("broker {broker_id} is fenced"));
+                return (!self.may_fence(ledger, *broker_id))
+                    .then(|| failure!(Node(*broker_id), "broker {broker_id} is fenced"));
             }
             AnyEvent::Replica(ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. }) => {
                 let is_at_end = *fetch_offset >= ledger.nodes.replica(node, *partition)?.log_end_offset;
@@ -152,13 +153,17 @@ impl ChangesHaveCauses {
             AnyEvent::Replica(ReplicaEvent::IsrProposed { partition, isr, proposed, .. }) => {
                 self.suspected.extend(isr.difference(proposed).copied());
                 let removed = isr.difference(proposed).find(|id| !self.may_shrink(ledger, (node, *partition, **id)))?;
-                return Some(format!("{partition}: leader {node} removes follower {removed} from the ISR"));
+                return Some(failure!(
+                    Replica(*removed, *partition),
+                    "{partition}: leader {node} removes follower {removed} from the ISR"
+                ));
             }
             AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) => {
                 let sent =
                     ledger.sent.get(*tag).filter(|sent| !sent.safe && sent.offset.is_some_and(|at| at != *offset))?;
                 let is_retried = self.failed_at.max(ledger.health.all_undisturbed_since()) >= sent.sent_at;
-                return (!is_retried).then(|| format!("record {tag} is written to {from} twice"));
+                return (!is_retried)
+                    .then(|| failure!(offset(from.by_id(), *offset), "record {tag} is written to {from} twice"));
             }
             _ => {}
         }
@@ -167,9 +172,9 @@ impl ChangesHaveCauses {
 }
 
 impl Check for ChangesHaveCauses {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let change = self.observe(ledger, observed).or_else(|| self.coordinators.observe(ledger, observed));
-        change.map_or(Ok(()), |change| Err(format!("{change}, which nothing justifies")))
+        change.map_or(Ok(()), |change| Err(Failure { message: change.message + ", which nothing justifies", ..change }))
     }
 }
 

@@ -10,7 +10,7 @@
 //! had a fault during the request, any earlier state of the metadata may explain the response.
 
 use crate::event::{Entry, Exchange};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, liveness::overdue};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict, liveness::overdue};
 use crate::ledger::AnswerSource;
 use crate::time::{SECOND, SimTime};
 use client::connection::RequestStage;
@@ -39,7 +39,7 @@ const REFUSING_REPEATS: [api::ApiKey; 3] = [api::CREATE_TOPICS, api::CREATE_PART
 /// Returns whether an image agrees with one result of a response, or `None` if the result says nothing about it.
 type Postcondition = fn(&Image, &Exchange, &Entry<'_>) -> Option<bool>;
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
     let agrees: Postcondition = match exchange.api.key {
         api::CREATE_TOPICS | api::CREATE_PARTITIONS | api::DELETE_TOPICS => topic,
@@ -63,13 +63,17 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         if (is_always(false) || must_change && is_always(true))
             && !ledger.exemption_rules().covers_answer(exchange, AnswerSource::Metadata)
         {
-            return Err(format!("{exchange} got {} for {entry}, which the metadata contradicts", entry.error()));
+            return fail!(
+                answer(ledger, exchange, entry),
+                "{exchange} got {} for {entry}, which the metadata contradicts",
+                entry.error()
+            );
         }
     }
     check_deadline(ledger, exchange)
 }
 
-fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
+fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Verdict {
     if *exchange.stage() == RequestStage::Sent || ledger.health.has_had_quotas || ledger.setup.has_heavy_load {
         return Ok(());
     }
@@ -89,7 +93,7 @@ fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Result<(), String> {
         }
     }
     let late = overdue(ledger, since.max(exchange.sent_at), SECOND);
-    late.map_or(Ok(()), |late| Err(format!("{exchange} has waited {late}")))
+    late.map_or(Ok(()), |late| fail!(Node(exchange.broker), "{exchange} has waited {late}"))
 }
 
 /// Returns whether a config has the value in a request. The controller may remove the spaces from a list.

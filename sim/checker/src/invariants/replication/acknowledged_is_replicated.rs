@@ -6,7 +6,7 @@
 //! not counted if the batch or its topic has been deleted. With another `acks`, the batch need only be in the leader's
 //! log.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Replica;
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
@@ -21,7 +21,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Replica(ReplicaEvent::Acknowledged {
         partition,
         leader_epoch,
@@ -37,7 +37,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let leader = observed.broker;
     let violation = |reason: String| {
         let offsets = offset_range(*base_offset, *last_offset);
-        Err(format!("{partition}: leader {leader} acknowledged {offsets}, {reason}"))
+        fail!(Replica(leader, *partition), "{partition}: leader {leader} acknowledged {offsets}, {reason}")
     };
     let Some(replica) = ledger.nodes.replica(leader, *partition) else { return violation("but has no log".into()) };
     // A group coordinator waits for its last record, which may be anywhere in a batch.

@@ -8,7 +8,7 @@
 //! A member is left out if it has restarted since its last fetch, or follows a later leader. An ISR that shrinks to one
 //! machine has unsynced records for a moment, and `background_work_is_done` has the deadline of their sync.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use metadata::record::{LeaderRecoveryState, Record};
@@ -22,7 +22,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let leader = observed.broker;
     match observed.event {
         AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: true, isr, maximal_isr, .. })
@@ -47,7 +47,7 @@ fn check_members(
     tp: TopicPartition,
     members: &SortedSet<BrokerId>,
     action: &str,
-) -> Result<(), String> {
+) -> Verdict {
     let Some(own) = ledger.nodes.replica(leader, tp) else { return Ok(()) };
     for &member in members {
         let follows = ledger.nodes.replica(member, tp).is_some_and(|replica| replica.leader_epoch == own.leading);
@@ -56,17 +56,18 @@ fn check_members(
             && !ledger.nodes.has_stale_follower_epoch(leader, tp, member)
             && let Some(synced) = synced_below(ledger, member, tp, own.high_watermark)
         {
-            return Err(format!(
+            return fail!(
+                Replica(member, tp),
                 "{tp}: leader {leader} {action} at high watermark {} with its ISR on one machine, but broker {member} \
                  has synced only up to {synced}",
                 own.high_watermark
-            ));
+            );
         }
     }
     Ok(())
 }
 
-fn check_reassignment(ledger: &Ledger) -> Result<(), String> {
+fn check_reassignment(ledger: &Ledger) -> Verdict {
     let Some((_, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.metadata.new_record else {
         return Ok(());
     };
@@ -85,10 +86,11 @@ fn check_reassignment(ledger: &Ledger) -> Result<(), String> {
     let committed_to = ledger.committed.true_high_watermark(tp);
     for &member in new.isr.iter().filter(|member| ledger.replication().is_current(**member)) {
         if let Some(synced) = synced_below(ledger, member, tp, committed_to) {
-            return Err(format!(
+            return fail!(
+                Partition(tp),
                 "{tp}: a reassignment to one machine ends at committed offset {committed_to}, but broker {member} has \
                  synced only up to {synced}"
-            ));
+            );
         }
     }
     Ok(())

@@ -14,7 +14,7 @@
 //! their data.
 
 use crate::event::{ClusterEvent, DiskChange};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Batch, Exemption};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -118,12 +118,7 @@ impl CommittedCopiesSurvive {
     }
 
     /// Checks a follower that truncates its log at `from` to match its leader.
-    fn check_truncation(
-        &self,
-        ledger: &Ledger,
-        (broker, tp): (BrokerId, TopicPartition),
-        from: Offset,
-    ) -> Result<(), String> {
+    fn check_truncation(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition), from: Offset) -> Verdict {
         let current_leader = ledger.metadata.image.partition(tp).and_then(|state| state.leader);
         let Some(leader) = self.leaders.get(&(broker, tp)).copied() else {
             return Ok(());
@@ -156,19 +151,15 @@ impl CommittedCopiesSurvive {
             Some(Loss::Corruption) => ", whose log was corrupted,",
             None => "",
         };
-        Err(format!(
+        fail!(
+            Replica(broker, tp),
             "{tp}: broker {broker} deletes its copy of committed offset {}, which leader {leader}{cause} does not have",
             lost.base_offset
-        ))
+        )
     }
 
     /// Checks a log recovery, which may have ended the log before synced records.
-    fn check_recovery(
-        &self,
-        ledger: &Ledger,
-        (broker, tp): (BrokerId, TopicPartition),
-        end: Offset,
-    ) -> Result<(), String> {
+    fn check_recovery(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition), end: Offset) -> Verdict {
         let Some(replica) = ledger.nodes.replica(broker, tp) else { return Ok(()) };
         let kept_below =
             ledger.replication().corrupt_tail(broker, tp).map_or(replica.synced, |tail| tail.min(replica.synced));
@@ -176,17 +167,18 @@ impl CommittedCopiesSurvive {
             batch.end() <= kept_below && !ledger.nodes.ids().any(|id| id != broker && has_batch(ledger, id, tp, batch))
         };
         match committed_batches(ledger, (broker, tp), self.deleted(ledger, tp), end).find(is_only_copy) {
-            Some(lost) => Err(format!(
+            Some(lost) => fail!(
+                Replica(broker, tp),
                 "{tp}: broker {broker} recovers its log up to {end} and discards committed offset {}, which is \
                  intact and which no other replica has",
                 lost.base_offset
-            )),
+            ),
             None => Ok(()),
         }
     }
 
     /// Checks the deletion of a whole replica: one that is corrupt, belongs to no topic, or could not be opened.
-    fn check_deletion(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Result<(), String> {
+    fn check_deletion(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Verdict {
         let Some(state) = ledger.metadata.image.partition(tp) else { return Ok(()) };
         let is_unassigned = !state.replicas.contains(&broker);
         // The records of a log that cannot be opened can be recovered from its quarantined copy.
@@ -199,10 +191,11 @@ impl CommittedCopiesSurvive {
         match committed_batches(ledger, (broker, tp), self.deleted(ledger, tp), Offset::ZERO).find(is_only_copy) {
             Some(_) if is_kept && ledger.exemptions.grant(Exemption::QuarantinedCopy) => Ok(()),
             Some(_) if is_unaware && ledger.exemptions.grant(Exemption::ExceededTolerance) => Ok(()),
-            Some(lost) => Err(format!(
+            Some(lost) => fail!(
+                Replica(broker, tp),
                 "{tp}: broker {broker} deletes its log with committed offset {}, which no other replica has",
                 lost.base_offset
-            )),
+            ),
             None => Ok(()),
         }
     }
@@ -249,7 +242,7 @@ impl CommittedCopiesSurvive {
 }
 
 impl Check for CommittedCopiesSurvive {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         match observed.event {
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
@@ -291,7 +284,7 @@ impl Check for CommittedCopiesSurvive {
         }
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         self.record_election(ledger);
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, leader: Some(leader), .. }) => {

@@ -7,7 +7,7 @@
 //! or opened a log, or was already closing its logs.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -95,7 +95,7 @@ fn ends_with_batch_at_log_start(ledger: &Ledger, tp: TopicPartition, follower: B
 }
 
 impl Check for CrashedReplicaIsIneligible {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if self.changed_at.is_none_or(|at| at == observed.at) {
             return Ok(());
         }
@@ -103,17 +103,20 @@ impl Check for CrashedReplicaIsIneligible {
         for (tp, broker) in self.excluded.keys() {
             let Some(state) = ledger.metadata.image.partition(*tp) else { continue };
             if state.isr.contains(broker) || state.elr.contains(broker) || state.leader == Some(*broker) {
-                return Err(format!(
+                return fail!(
+                    Replica(*broker, *tp),
                     "{tp}: broker {broker} has not caught up since its crash, but the leader is {:?}, the ISR \
                      {:?} and the ELR {:?}",
-                    state.leader, state.isr, state.elr
-                ));
+                    state.leader,
+                    state.isr,
+                    state.elr
+                );
             }
         }
         Ok(())
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         // A broker that closes its logs stops all replicas, and none of them emits an event afterwards.
         if let AnyEvent::Replica(
             ReplicaEvent::BecameLeader { .. }

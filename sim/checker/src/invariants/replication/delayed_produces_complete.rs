@@ -9,7 +9,7 @@
 //! holds for the waits of coordinators.
 
 use crate::event::{ClusterEvent, Impairment};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -76,16 +76,17 @@ impl DelayedProducesComplete {
     }
 
     /// Checks that the leader's last advance of the high watermark has left no committed batch waiting.
-    fn check_acknowledged(&self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Result<(), String> {
+    fn check_acknowledged(&self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Verdict {
         let Some(replica) = ledger.nodes.replica(broker, tp).filter(|it| it.leading.is_some()) else { return Ok(()) };
         let committed = (broker, tp, Offset::UNKNOWN)..(broker, tp, replica.high_watermark.plus(1));
         match self.unacknowledged.range(committed).next() {
-            Some((_, _, required)) => Err(format!(
+            Some((_, _, required)) => fail!(
+                Replica(broker, tp),
                 "{tp}: leader {broker} has the high watermark {}, but has not acknowledged the committed batch whose \
                  last offset is {}",
                 replica.high_watermark,
                 required.plus(-1)
-            )),
+            ),
             None => Ok(()),
         }
     }
@@ -102,7 +103,7 @@ impl DelayedProducesComplete {
 }
 
 impl Check for DelayedProducesComplete {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if let AnyEvent::Replica(
             ReplicaEvent::HighWatermark { partition, leading: true, .. }
             | ReplicaEvent::ProduceDelayEnded { partition, .. },
@@ -113,15 +114,16 @@ impl Check for DelayedProducesComplete {
 
         let mut overdue = self.waiting.iter().take_while(|(due, ..)| observed.at > *due);
         match overdue.find(|(_, broker, ..)| !self.is_paused(*broker)) {
-            Some((_, broker, partition, required, _)) => Err(format!(
+            Some((_, broker, partition, required, _)) => fail!(
+                Replica(*broker, *partition),
                 "{partition}: a produce request on broker {broker} still waits for offset {required} after its \
                  timeout"
-            )),
+            ),
             _ => Ok(()),
         }
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         if let AnyEvent::Replica(event) = observed.event {
             self.follow_acknowledgements(ledger, broker, event);

@@ -3,7 +3,7 @@
 //! and a leader epoch has one leader (Kafka's `PartitionChangeBuilder`).
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use metadata::record::Record;
@@ -24,49 +24,53 @@ struct EpochsAdvance {
 }
 
 impl EpochsAdvance {
-    fn check_replica(
-        &mut self,
-        broker: BrokerId,
-        partition: TopicPartition,
-        leader_epoch: LeaderEpoch,
-    ) -> Result<(), String> {
+    fn check_replica(&mut self, broker: BrokerId, partition: TopicPartition, leader_epoch: LeaderEpoch) -> Verdict {
         match self.on_replica.insert((broker, partition), leader_epoch) {
             Some(before) if before > leader_epoch => {
-                Err(format!("{partition}: leader epoch decreased from {before} to {leader_epoch} on broker {broker}"))
+                fail!(
+                    Replica(broker, partition),
+                    "{partition}: leader epoch decreased from {before} to {leader_epoch} on broker {broker}"
+                )
             }
             _ => Ok(()),
         }
     }
 
-    fn check_record(ledger: &Ledger) -> Result<(), String> {
+    fn check_record(ledger: &Ledger) -> Verdict {
         let Some((offset, Record::PartitionChange { topic_id, partition, .. }, before)) = &ledger.metadata.new_record
         else {
             return Ok(());
         };
         let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
         let (Some(before), Some(after)) = (before.partition(tp), ledger.metadata.image.partition(tp)) else {
-            return Err(format!("metadata offset {offset} changes {tp}, which does not exist"));
+            return fail!(Partition(tp), "metadata offset {offset} changes {tp}, which does not exist");
         };
         if after.partition_epoch != before.partition_epoch.next() {
-            return Err(format!(
+            return fail!(
+                Partition(tp),
                 "{tp}: partition epoch went from {} to {} at metadata offset {offset}",
-                before.partition_epoch, after.partition_epoch
-            ));
+                before.partition_epoch,
+                after.partition_epoch
+            );
         }
         let bumped = after.leader_epoch == before.leader_epoch.next();
         let kept = after.leader_epoch == before.leader_epoch;
         if !bumped && (!kept || before.leader != after.leader) {
-            return Err(format!(
+            return fail!(
+                Partition(tp),
                 "{tp}: leader {:?} epoch {} became leader {:?} epoch {} at metadata offset {offset}",
-                before.leader, before.leader_epoch, after.leader, after.leader_epoch
-            ));
+                before.leader,
+                before.leader_epoch,
+                after.leader,
+                after.leader_epoch
+            );
         }
         Ok(())
     }
 }
 
 impl Check for EpochsAdvance {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
                 self.on_replica.retain(|(id, _), _| *id != BrokerId(*broker));
@@ -79,9 +83,10 @@ impl Check for EpochsAdvance {
                 let first = *self.leaders.entry((*partition, *leader_epoch)).or_insert(observed.broker);
                 if first != observed.broker {
                     let second = observed.broker;
-                    return Err(format!(
+                    return fail!(
+                        Partition(*partition),
                         "{partition}: brokers {first} and {second} both lead in leader epoch {leader_epoch}"
-                    ));
+                    );
                 }
                 self.check_replica(observed.broker, *partition, *leader_epoch)
             }

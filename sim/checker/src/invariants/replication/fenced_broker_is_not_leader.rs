@@ -3,12 +3,12 @@
 //! the first event with a later timestamp.
 
 use crate::{
-    invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
     time::SimTime,
 };
 use collections::SortedSet;
 use metadata::record::Record;
-use protocol::ids::BrokerId;
+use protocol::ids::{BrokerId, TopicPartition};
 
 /// Detects fenced or shutting-down brokers that are still leaders or ISR members.
 pub const INVARIANT: Invariant = Invariant {
@@ -25,7 +25,7 @@ struct FencedBrokerIsNotLeader {
 }
 
 impl Check for FencedBrokerIsNotLeader {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if self.changed_at.is_none_or(|at| at == observed.at) {
             return Ok(());
         }
@@ -44,18 +44,19 @@ impl Check for FencedBrokerIsNotLeader {
             for (partition, state) in topic.partitions() {
                 if let Some(broker) = state.isr.iter().chain(&state.leader).find(|broker| inactive.contains(broker)) {
                     let leader = state.leader.map_or("no leader".to_owned(), |leader| format!("leader {leader}"));
-                    return Err(format!(
+                    return fail!(
+                        Replica(*broker, TopicPartition { topic_id: topic.id, partition }),
                         "broker {broker} is fenced or shutting down, but {}-{partition} has {leader} and ISR {}",
                         topic.name,
                         protocol::wording::comma_list(&state.isr)
-                    ));
+                    );
                 }
             }
         }
         Ok(())
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let is_relevant = |record: &Record| {
             matches!(
                 record,

@@ -4,7 +4,7 @@
 //! One unclean election can lose committed batches, and the next bring them back. A follower that slept through both
 //! rightly still has them below its high watermark, even before the new leader has committed them again.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use protocol::ids::{Offset, TopicPartition};
 
@@ -16,7 +16,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let (AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, high_watermark, leading: false, .. })
     | AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, high_watermark, .. })) = observed.event
     else {
@@ -28,13 +28,17 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     // event showed it.
     let start = ledger.nodes.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
     if *high_watermark > committed.max(start) && *high_watermark > end_of_regained_batches(ledger, *partition) {
-        return Err(format!(
+        return fail!(
+            Replica(broker, *partition),
             "{partition}: follower {broker} has high watermark {high_watermark}, but only offsets below {committed} \
              are committed"
-        ));
+        );
     }
     let Err(difference) = ledger.matches_committed(broker, *partition, *high_watermark) else { return Ok(()) };
-    Err(format!("{partition}: follower {broker} with high watermark {high_watermark} holds {difference}"))
+    fail!(
+        Replica(broker, *partition),
+        "{partition}: follower {broker} with high watermark {high_watermark} holds {difference}"
+    )
 }
 
 /// Returns the end of the batches after the committed offset that were committed once, and that the leader has again.

@@ -9,7 +9,7 @@
 //!
 //! Two copies of a batch may differ in their leader epoch if a fault has changed one before it was synced.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Batch, Exemption};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
@@ -37,7 +37,7 @@ struct FollowerLogIsLeaderPrefix {
 }
 
 impl Check for FollowerLogIsLeaderPrefix {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let follower = observed.broker;
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::BecameFollower { partition, leader_epoch, leader, .. }) => {
@@ -88,11 +88,15 @@ impl Check for FollowerLogIsLeaderPrefix {
                     // The leader may be missing a batch that compaction removed completely.
                     let is_removed = || ledger.compaction.is_compacted_away(*partition, batch);
                     if !leader.log.at(batch.base_offset).map_or_else(is_removed, same) {
-                        return Err(format!(
+                        return fail!(
+                            Replica(follower, *partition),
                             "{partition}: follower {follower} appends up to {to} and has batch {:08x} of leader \
                              epoch {} at offset {}, which its leader {} does not have",
-                            batch.crc, batch.leader_epoch, batch.base_offset, following.leader
-                        ));
+                            batch.crc,
+                            batch.leader_epoch,
+                            batch.base_offset,
+                            following.leader
+                        );
                     }
                 }
                 following.compared_to = to;

@@ -6,7 +6,7 @@
 //! After a loss, a follower may serve the lost records until it learns of the loss, like a deposed leader. The leader
 //! epoch of an unclean election is such a notice.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use broker_events::ReplicaEvent;
 use protocol::wording::offset_range;
@@ -18,7 +18,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Replica(&ReplicaEvent::FollowerServed { partition, leader_epoch, from, to }) = observed.event else {
         return Ok(());
     };
@@ -41,7 +41,11 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     {
         return Ok(());
     }
-    Err(format!("{partition}: follower {broker} serves {}, but {reason}", offset_range(from, to.plus(-1))))
+    fail!(
+        Replica(broker, partition),
+        "{partition}: follower {broker} serves {}, but {reason}",
+        offset_range(from, to.plus(-1))
+    )
 }
 
 #[cfg(test)]

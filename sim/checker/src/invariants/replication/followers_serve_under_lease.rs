@@ -8,7 +8,7 @@
 //! has no deadline for them.
 
 use crate::{
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
     time::{SimTime, in_seconds},
 };
 use broker_events::ReplicaEvent;
@@ -53,7 +53,7 @@ fn lease_max(ledger: &Ledger) -> Duration {
 }
 
 impl Check for FollowersServeUnderLease {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Replica(event) = observed.event else { return Ok(()) };
         match *event {
             ReplicaEvent::BecameLeader { partition, leader_epoch, high_watermark, .. } => {
@@ -81,7 +81,10 @@ impl Check for FollowersServeUnderLease {
                 } else {
                     return Ok(());
                 };
-                return Err(format!("{partition}: follower {broker} serves a consumer, but {reason}"));
+                return fail!(
+                    Replica(broker, partition),
+                    "{partition}: follower {broker} serves a consumer, but {reason}"
+                );
             }
             _ => {}
         }

@@ -7,7 +7,7 @@
 //! elected leader. The leader may use the lowest `min.insync.replicas` or replication factor that the partition has
 //! had.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -25,7 +25,7 @@ struct HighWatermarkIsCovered {
 }
 
 impl Check for HighWatermarkIsCovered {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, high_watermark, .. }) => {
@@ -47,30 +47,34 @@ impl Check for HighWatermarkIsCovered {
                 effective_min_isr,
             }) => {
                 if high_watermark > log_end_offset {
-                    return Err(format!(
+                    return fail!(
+                        Replica(broker, *partition),
                         "{partition}: high watermark {high_watermark} of leader {broker} is beyond its log end {log_end_offset}"
-                    ));
+                    );
                 }
                 let last = self.last.insert((broker, *partition), (*leader_epoch, *high_watermark));
                 if let Some((epoch, before)) = last
                     && epoch == *leader_epoch
                     && before > *high_watermark
                 {
-                    return Err(format!(
+                    return fail!(
+                        Replica(broker, *partition),
                         "{partition}: high watermark decreased from {before} to {high_watermark} on broker {broker}"
-                    ));
+                    );
                 }
                 let min_isr = ledger.min_isr.lower_bound(*partition);
                 if *effective_min_isr < min_isr {
-                    return Err(format!(
+                    return fail!(
+                        Replica(broker, *partition),
                         "{partition}: leader {broker} uses min ISR {effective_min_isr}, but the topic needs {min_isr}"
-                    ));
+                    );
                 }
                 if isr.len() < *effective_min_isr {
-                    return Err(format!(
+                    return fail!(
+                        Replica(broker, *partition),
                         "{partition}: high watermark advanced to {high_watermark} with ISR {isr:?}, below min \
                          ISR {effective_min_isr}"
-                    ));
+                    );
                 }
                 let others =
                     maximal_isr.iter().filter(|member| **member != broker && ledger.replication().is_current(**member));
@@ -81,11 +85,12 @@ impl Check for HighWatermarkIsCovered {
                     if replica.log_end_offset < *high_watermark
                         && !is_lost_to_successor(ledger, *partition, *leader_epoch, replica.log_end_offset)
                     {
-                        return Err(format!(
+                        return fail!(
+                            Replica(broker, *partition),
                             "{partition}: leader {broker} has high watermark {high_watermark}, but the log end \
                              offset of broker {member} is {}",
                             replica.log_end_offset
-                        ));
+                        );
                     }
                 }
                 Ok(())
@@ -107,17 +112,13 @@ fn is_lost_to_successor(ledger: &Ledger, tp: TopicPartition, leader_epoch: Leade
     is_lost
 }
 
-fn within_log(
-    ledger: &Ledger,
-    broker: BrokerId,
-    partition: TopicPartition,
-    high_watermark: Offset,
-) -> Result<(), String> {
+fn within_log(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, high_watermark: Offset) -> Verdict {
     match ledger.nodes.replica(broker, partition) {
-        Some(replica) if high_watermark > replica.log_end_offset => Err(format!(
+        Some(replica) if high_watermark > replica.log_end_offset => fail!(
+            Replica(broker, partition),
             "{partition}: high watermark {high_watermark} on broker {broker}, whose log ends at {}",
             replica.log_end_offset
-        )),
+        ),
         _ => Ok(()),
     }
 }

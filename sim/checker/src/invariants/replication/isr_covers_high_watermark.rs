@@ -6,7 +6,7 @@
 //! offline. Records that were deleted or compacted away may be missing. If more replicas have failed than the partition
 //! can spare, the check waits until a new leader has started, and then requires only the records that survive.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, TopicPartition};
@@ -19,7 +19,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };
 
-fn candidates(ledger: &mut Ledger, partition: TopicPartition) -> Result<(), String> {
+fn candidates(ledger: &mut Ledger, partition: TopicPartition) -> Verdict {
     let Some(state) = ledger.metadata.image.partition(partition) else { return Ok(()) };
     // The loss is known only when the new leader starts.
     if ledger.guarantees.is_exposed(partition) && !ledger.replication().has_leader_started(partition) {
@@ -39,18 +39,22 @@ fn candidates(ledger: &mut Ledger, partition: TopicPartition) -> Result<(), Stri
             if to <= ledger.committed.deleted_below(partition) {
                 continue;
             }
-            return Err(format!(
+            return fail!(
+                Replica(candidate, partition),
                 "{partition}: broker {candidate} is electable at committed offset {to}, but has no log"
-            ));
+            );
         }
         ledger.matches_committed(candidate, partition, to).map_err(|difference| {
-            format!("{partition}: broker {candidate} is electable at committed offset {to}, but holds {difference}")
+            failure!(
+                Replica(candidate, partition),
+                "{partition}: broker {candidate} is electable at committed offset {to}, but holds {difference}"
+            )
         })?;
     }
     Ok(())
 }
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     if let AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leading: true, .. }) = observed.event {
         return candidates(ledger, *partition);
     }

@@ -5,7 +5,7 @@
 //! `isr_covers_high_watermark` checks that the follower has the committed records.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::{SimTime, in_seconds};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
@@ -33,7 +33,7 @@ struct IsrExpansionNeedsRecentFetch {
 }
 
 impl Check for IsrExpansionNeedsRecentFetch {
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Built { replica_lag_ms, .. }) => {
                 self.lag_max = Duration::from_millis(*replica_lag_ms)
@@ -47,9 +47,10 @@ impl Check for IsrExpansionNeedsRecentFetch {
                     let idle = observed.at - fetched.copied().unwrap_or_default();
                     if idle > DRIFT_FACTOR * self.lag_max + SLACK {
                         let seconds = in_seconds(idle);
-                        return Err(format!(
+                        return fail!(
+                            Replica(*joining, *partition),
                             "broker {joining} is proposed for the ISR of {partition}, but has not fetched for {seconds:.1} s"
-                        ));
+                        );
                     }
                 }
             }

@@ -3,7 +3,7 @@
 //! controller operation are applied together, so the check runs at the first event with a later timestamp.
 
 use crate::{
-    invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent},
+    invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
     time::SimTime,
 };
 use metadata::{image::PartitionImage, record::Record};
@@ -30,7 +30,7 @@ fn directory_of(state: &PartitionImage, leader: BrokerId) -> Option<DirectoryId>
 }
 
 impl Check for LeaderHasDirectory {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if self.changed_at.is_none_or(|at| at == observed.at) {
             return Ok(());
         }
@@ -42,13 +42,16 @@ impl Check for LeaderHasDirectory {
             if let (Some(directory), Some(broker)) = (directory, broker)
                 && !broker.directories.contains(&directory)
             {
-                return Err(format!("{tp}: broker {leader} is the leader, but its log directory has failed"));
+                return fail!(
+                    Replica(leader, tp),
+                    "{tp}: broker {leader} is the leader, but its log directory has failed"
+                );
             }
         }
         Ok(())
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let is_relevant = |record: &Record| {
             matches!(
                 record,

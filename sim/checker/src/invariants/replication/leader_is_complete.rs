@@ -4,7 +4,7 @@
 //! A broker is not checked if it learns of its election only after that leader epoch has ended, or the topic was
 //! deleted.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 
 /// Compares each new leader's log with the committed log.
@@ -14,7 +14,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Replica(ReplicaEvent::BecameLeader { partition, leader_epoch, .. }) = observed.event else {
         return Ok(());
     };
@@ -28,7 +28,8 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let to = committed.true_high_watermark;
     ledger.matches_committed(observed.broker, *partition, to).map_err(|difference| {
         let broker = observed.broker;
-        format!(
+        failure!(
+            Replica(broker, *partition),
             "{partition}: broker {broker} leads epoch {leader_epoch}, but below committed offset {to} has \
              {difference}"
         )

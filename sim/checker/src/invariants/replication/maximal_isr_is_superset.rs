@@ -5,7 +5,7 @@
 //! A leader whose epoch has ended is exempt from this. But no leader may advance the high watermark with an ISR below
 //! its `min.insync.replicas`.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 
 /// Compares a leader's maximal ISR with the controller's ISR and ELR whenever the high watermark advances.
@@ -17,7 +17,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Replica(ReplicaEvent::HighWatermark {
         partition,
         leader_epoch,
@@ -34,19 +34,21 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let Some(state) = ledger.metadata.image.partition(*partition) else { return Ok(()) };
     let stale = state.leader_epoch != *leader_epoch || state.leader != Some(observed.broker);
     if isr.len() < *effective_min_isr {
-        return Err(format!(
+        return fail!(
+            Replica(observed.broker, *partition),
             "{partition}: high watermark advanced to {high_watermark} with ISR {isr:?}, below min ISR \
              {effective_min_isr}"
-        ));
+        );
     }
     if stale {
         return Ok(());
     }
     match state.isr.iter().chain(&state.elr).find(|electable| !maximal_isr.contains(electable)) {
-        Some(missed) => Err(format!(
+        Some(missed) => fail!(
+            Replica(observed.broker, *partition),
             "{partition}: broker {missed} is electable, but the leader advanced its high watermark to \
              {high_watermark} with maximal ISR {maximal_isr:?}"
-        )),
+        ),
         None => Ok(()),
     }
 }

@@ -3,7 +3,7 @@
 //! restore a broker may have an image of the lost history, but never a mix of the two histories.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use metadata::event::ControllerEvent;
@@ -25,7 +25,7 @@ struct MetadataPrefixesAgree {
 }
 
 impl Check for MetadataPrefixesAgree {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::QuorumRestored { offset }) => {
@@ -38,7 +38,10 @@ impl Check for MetadataPrefixesAgree {
             | AnyEvent::Replica(ReplicaEvent::MetadataApplied { offset, record }) => {
                 let (first, known) = self.records.entry(*offset).or_insert_with(|| (broker, Arc::clone(record)));
                 if known != record {
-                    return Err(format!("metadata offset {offset} is {known:?} on {first} and {record:?} on {broker}"));
+                    return fail!(
+                        Quorum,
+                        "metadata offset {offset} is {known:?} on {first} and {record:?} on {broker}"
+                    );
                 }
                 Ok(())
             }
@@ -53,9 +56,10 @@ impl Check for MetadataPrefixesAgree {
                 };
                 let is_broker = matches!(observed.event, AnyEvent::Replica(_));
                 if is_wrong && !(is_broker && ledger.metadata.is_lost_image(*next, *digest)) {
-                    return Err(format!(
+                    return fail!(
+                        Quorum,
                         "the image at metadata offset {next} on {broker} differs from a replay of the records"
-                    ));
+                    );
                 }
                 Ok(())
             }

@@ -9,7 +9,7 @@
 //!   the batch and fetches it again.
 //! - Another copy of the batch was corrupted before it was synced, so that a leader may not know its leader epoch.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
@@ -50,7 +50,7 @@ fn is_ineligible(ledger: &Ledger, broker: BrokerId, partition: TopicPartition) -
 }
 
 impl Check for NoTruncationOfCommitted {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let (partition, to) = match observed.event {
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => (partition, *to),
             // A reset discards the whole log, which is allowed only for records that another replica has deleted.
@@ -86,16 +86,18 @@ impl Check for NoTruncationOfCommitted {
                 && !is_refetched()
                 && !has_lost_epoch()
             {
-                return Err(format!(
+                return fail!(
+                    Replica(observed.broker, *partition),
                     "{partition}: broker {} truncates its log to {to}, but offset {} is committed",
-                    observed.broker, batch.base_offset
-                ));
+                    observed.broker,
+                    batch.base_offset
+                );
             }
         }
         Ok(())
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, leader_epoch, leading: true, .. }) => {
                 if let Some((_, first)) = ledger.committed.new_batches.first() {

@@ -1,8 +1,7 @@
 //! Pure. A broker gets a *broker epoch* when it registers with the controller. No two processes get the same one, and a
 //! broker that restarts gets a larger one than it had (KIP-631, KIP-903).
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerEpoch, BrokerId};
@@ -13,40 +12,31 @@ pub const INVARIANT: Invariant = Invariant {
     description: "a broker epoch identifies one incarnation of one broker",
     exempts: ExemptionScope::Nothing,
     holds_after_quorum_restore: false,
-    ..Invariant::stateful::<OneBrokerEpoch>(&[EventKind::Replica, EventKind::Simulator])
+    ..Invariant::stateful::<OneBrokerEpoch>(&[EventKind::Replica])
 };
 
 #[derive(Default)]
 struct OneBrokerEpoch {
-    /// The current incarnation of each broker: the number of times that it has started.
-    incarnations: SortedMap<BrokerId, u64>,
-    owners: SortedMap<BrokerEpoch, (BrokerId, u64)>,
+    owners: SortedMap<BrokerEpoch, (BrokerId, u32)>,
     largest: SortedMap<BrokerId, BrokerEpoch>,
 }
 
 impl Check for OneBrokerEpoch {
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-        match observed.event {
-            AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
-                *self.incarnations.entry(BrokerId(*broker)).or_default() += 1;
-                Ok(())
-            }
-            AnyEvent::Replica(ReplicaEvent::Registered { broker_epoch }) => {
-                let broker = observed.broker;
-                let incarnation = self.incarnations.get(&broker).copied().unwrap_or_default();
-                let (owner, first) = *self.owners.entry(*broker_epoch).or_insert((broker, incarnation));
-                if (owner, first) != (broker, incarnation) {
-                    return Err(format!(
-                        "broker epoch {broker_epoch} is used by incarnation {first} of {owner} and incarnation \
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
+        let AnyEvent::Replica(ReplicaEvent::Registered { broker_epoch }) = observed.event else { return Ok(()) };
+        let broker = observed.broker;
+        let incarnation = ledger.nodes.incarnation(broker);
+        let (owner, first) = *self.owners.entry(*broker_epoch).or_insert((broker, incarnation));
+        if (owner, first) != (broker, incarnation) {
+            return fail!(
+                Node(broker),
+                "broker epoch {broker_epoch} is used by incarnation {first} of {owner} and incarnation \
                          {incarnation} of {broker}"
-                    ));
-                }
-                match self.largest.insert(broker, *broker_epoch) {
-                    Some(before) if before > *broker_epoch => {
-                        Err(format!("broker epoch of {broker} decreased from {before} to {broker_epoch}"))
-                    }
-                    _ => Ok(()),
-                }
+            );
+        }
+        match self.largest.insert(broker, *broker_epoch) {
+            Some(before) if before > *broker_epoch => {
+                fail!(Node(broker), "broker epoch of {broker} decreased from {before} to {broker_epoch}")
             }
             _ => Ok(()),
         }
@@ -56,6 +46,7 @@ impl Check for OneBrokerEpoch {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::event::ClusterEvent;
     use crate::invariants::fixture::{Fixture, assert_violation};
 
     fn registered(epoch: i64) -> ReplicaEvent {

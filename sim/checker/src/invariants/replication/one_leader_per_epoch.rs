@@ -1,7 +1,7 @@
 //! Pure. Only one broker appends as leader in a leader epoch, and a pair of offset and leader epoch identifies the same
 //! batch on every replica (KIP-101, KIP-279).
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use storage::event::{AppendOrigin, LogEvent};
@@ -21,7 +21,7 @@ struct OneLeaderPerEpoch {
 }
 
 impl Check for OneLeaderPerEpoch {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Log(LogEvent::Appended { partition, base_offset, leader_epoch, crc, origin, .. }) =
             observed.event
         else {
@@ -31,20 +31,22 @@ impl Check for OneLeaderPerEpoch {
             let first = *self.appending.entry((*partition, *leader_epoch)).or_insert(observed.broker);
             if first != observed.broker {
                 let second = observed.broker;
-                return Err(format!(
+                return fail!(
+                    Replica(observed.broker, *partition),
                     "{partition}: brokers {first} and {second} both append in leader epoch {leader_epoch}"
-                ));
+                );
             }
         }
         let crc = ledger.compaction.written_crc(*partition, *base_offset, *crc);
         let known = ledger.compaction.first_written_crc(*partition, *leader_epoch, *base_offset).unwrap_or(crc);
         // This also detects a leader that lost unsynced data and then leads again in the same epoch.
         if known != crc {
-            return Err(format!(
+            return fail!(
+                Replica(observed.broker, *partition),
                 "{partition}: offset {base_offset} of leader epoch {leader_epoch} has CRC {known:08x}, but on \
                  broker {} has {crc:08x}",
                 observed.broker
-            ));
+            );
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Pure. Only a fenced broker is unregistered. Unregistering a live broker would remove it from every ISR.
 
-use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use metadata::record::Record;
 
 /// Checks that a broker is fenced before each `UnregisterBroker` record.
@@ -11,13 +11,13 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };
 
-fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Verdict {
     let Some((_, Record::UnregisterBroker { broker_id, .. }, before)) = &ledger.metadata.new_record else {
         return Ok(());
     };
     let is_active = before.broker(*broker_id).is_some_and(|broker| !broker.fenced);
     if is_active {
-        return Err(format!("broker {broker_id} was unregistered while it was not fenced"));
+        return fail!(Node(*broker_id), "broker {broker_id} was unregistered while it was not fenced");
     }
     Ok(())
 }

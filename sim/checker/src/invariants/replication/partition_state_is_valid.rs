@@ -6,7 +6,7 @@
 //! - The same holds for the replicas that a reassignment adds and removes.
 //! - No member of the ISR is in the last known ELR.
 
-use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, TopicPartition};
 
@@ -18,7 +18,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };
 
-fn check(ledger: &mut Ledger, _: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, _: &ObservedEvent<'_>) -> Verdict {
     let Some((
         _,
         Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. },
@@ -29,7 +29,7 @@ fn check(ledger: &mut Ledger, _: &ObservedEvent<'_>) -> Result<(), String> {
     };
     let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
     let Some(state) = ledger.metadata.image.partition(tp) else { return Ok(()) };
-    defect(state).map_or(Ok(()), |what| Err(format!("{tp}: {what}: {state:?}")))
+    defect(state).map_or(Ok(()), |what| fail!(Partition(tp), "{tp}: {what}: {state:?}"))
 }
 
 fn defect(state: &PartitionImage) -> Option<&'static str> {

@@ -4,7 +4,7 @@
 //! compacted away may be missing. The comparison ends at the first batch that a fault has corrupted, once the replica
 //! has read it back altered or failed to read it.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 
 /// Compares a replica's log with the committed log on every high watermark update.
@@ -15,12 +15,16 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Replica(ReplicaEvent::HighWatermark { partition, high_watermark, .. }) = observed.event else {
         return Ok(());
     };
     ledger.matches_committed(observed.broker, *partition, *high_watermark).map_err(|difference| {
-        format!("{partition}: broker {} with high watermark {high_watermark} holds {difference}", observed.broker)
+        failure!(
+            Replica(observed.broker, *partition),
+            "{partition}: broker {} with high watermark {high_watermark} holds {difference}",
+            observed.broker
+        )
     })
 }
 

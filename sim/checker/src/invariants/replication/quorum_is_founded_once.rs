@@ -3,7 +3,7 @@
 //! `metadata_prefixes_agree` checks the other direction: that no node applies a record of the second.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use metadata::event::ControllerEvent;
 
 /// Detects a second founding, and two quorums that mix.
@@ -14,15 +14,18 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Controller, EventKind::Simulator], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let node = observed.broker;
     let end = ledger.metadata.image.offset();
     match observed.event {
         AnyEvent::Controller(ControllerEvent::Founded) if end.0 > 0 => {
-            Err(format!("controller {node} founds a quorum, although the cluster has committed {end} metadata records"))
+            fail!(
+                Quorum,
+                "controller {node} founds a quorum, although the cluster has committed {end} metadata records"
+            )
         }
         AnyEvent::Simulator(ClusterEvent::JoinedSecondQuorum { broker }) => {
-            Err(format!("broker {broker} is registered in the second quorum of controller {node}"))
+            fail!(Quorum, "broker {broker} is registered in the second quorum of controller {node}")
         }
         _ => Ok(()),
     }

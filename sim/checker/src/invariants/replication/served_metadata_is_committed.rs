@@ -4,7 +4,7 @@
 //! A controller in turn applies a Raft entry only after a majority of the voters has synced it. A leader counts by the
 //! latest voters in its log, committed or not, so those of any later entry will do as well (KIP-853).
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use metadata::event::{ControllerEvent, RaftEntryId};
 use protocol::ids::{BrokerId, MetadataOffset};
@@ -24,7 +24,7 @@ struct ServedMetadataIsCommitted {
     applied: MetadataOffset,
 }
 
-fn check_majority(ledger: &Ledger, node: BrokerId, entry: RaftEntryId) -> Result<(), String> {
+fn check_majority(ledger: &Ledger, node: BrokerId, entry: RaftEntryId) -> Verdict {
     let raft = &ledger.raft;
     let is_synced_by = |voters: &[BrokerId]| {
         let copies = voters.iter().filter(|voter| raft.has_synced(**voter, entry)).count();
@@ -39,11 +39,11 @@ fn check_majority(ledger: &Ledger, node: BrokerId, entry: RaftEntryId) -> Result
     if is_synced_by(&voters) || later_voters.any(|voters| is_synced_by(&voters)) {
         return Ok(());
     }
-    Err(format!("controller {node} applied {entry:?}, which no majority of the voters {voters:?} has synced"))
+    fail!(Quorum, "controller {node} applied {entry:?}, which no majority of the voters {voters:?} has synced")
 }
 
 impl Check for ServedMetadataIsCommitted {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         match observed.event {
             AnyEvent::Controller(ControllerEvent::Applied { offset, .. }) => {
@@ -55,29 +55,33 @@ impl Check for ServedMetadataIsCommitted {
             AnyEvent::Controller(ControllerEvent::SnapshotInstalled { next, .. })
             | AnyEvent::Replica(
                 ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. },
-            ) if *next > self.applied => Err(format!(
+            ) if *next > self.applied => fail!(
+                Quorum,
                 "broker {broker} has an image up to metadata offset {next}, but controllers applied only offsets \
                  below {}",
                 self.applied
-            )),
-            AnyEvent::Replica(ReplicaEvent::MetadataApplied { offset, .. }) if *offset >= self.applied => Err(format!(
+            ),
+            AnyEvent::Replica(ReplicaEvent::MetadataApplied { offset, .. }) if *offset >= self.applied => fail!(
+                Quorum,
                 "broker {broker} applied metadata offset {offset}, but controllers applied only offsets below {}",
                 self.applied
-            )),
+            ),
             AnyEvent::Replica(ReplicaEvent::Registered { broker_epoch }) if broker_epoch.0 >= self.applied.0 => {
-                Err(format!(
+                fail!(
+                    Quorum,
                     "broker {broker} registered with epoch {broker_epoch}, but controllers applied only offsets \
                      below {}",
                     self.applied
-                ))
+                )
             }
             AnyEvent::Replica(ReplicaEvent::IsrCommitted { partition, partition_epoch, isr, .. }) => {
                 match ledger.metadata.image.partition(*partition) {
-                    Some(state) if state.partition_epoch < *partition_epoch => Err(format!(
+                    Some(state) if state.partition_epoch < *partition_epoch => fail!(
+                        Quorum,
                         "{partition}: leader {broker} has ISR {isr:?} at partition epoch {partition_epoch}, but \
                          the last committed epoch is {}",
                         state.partition_epoch
-                    )),
+                    ),
                     _ => Ok(()),
                 }
             }

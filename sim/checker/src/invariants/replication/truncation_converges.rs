@@ -5,7 +5,7 @@
 //! The count starts again when the broker restarts. A reset of the log to the leader's log start offset is not a round.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
@@ -30,7 +30,7 @@ struct TruncationConverges {
 }
 
 impl Check for TruncationConverges {
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             // Reset the count on restart, because unsynced truncations may be undone.
             AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
@@ -55,10 +55,11 @@ impl Check for TruncationConverges {
                 if rounds.1 > ROUNDS_MAX {
                     let broker = observed.broker;
                     let count = rounds.1;
-                    return Err(format!(
+                    return fail!(
+                        Replica(broker, *partition),
                         "{partition}: broker {broker} truncated its log {count} times in leader epoch \
                          {leader_epoch}, last to {truncated_to}"
-                    ));
+                    );
                 }
                 Ok(())
             }

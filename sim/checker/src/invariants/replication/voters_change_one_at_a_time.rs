@@ -3,7 +3,7 @@
 //! place of the old one in a single step: the two majorities might then share no copy of the log.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, DirectoryId};
@@ -23,7 +23,7 @@ struct VotersChangeOneAtATime {
 }
 
 impl Check for VotersChangeOneAtATime {
-    fn check(&mut self, _: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let (index, voters) = match observed.event {
             AnyEvent::Controller(ControllerEvent::EntryApplied { entry, members: Some(members) }) => {
                 (entry.index, &members.voters)
@@ -38,11 +38,11 @@ impl Check for VotersChangeOneAtATime {
         let voters: SortedSet<_> = voters.clone().into_iter().collect();
         let known = self.history.entry(index).or_insert_with(|| voters.clone());
         if *known != voters {
-            return Err(format!("Raft entry {index} has the voters {voters:?} on {node}, and {known:?} elsewhere"));
+            return fail!(Quorum, "Raft entry {index} has the voters {voters:?} on {node}, and {known:?} elsewhere");
         }
         match self.history.range(..index).next_back() {
             Some((_, before)) if before.symmetric_difference(&voters).count() > 1 => {
-                Err(format!("Raft entry {index} changes the voters from {before:?} to {voters:?}"))
+                fail!(Quorum, "Raft entry {index} changes the voters from {before:?} to {voters:?}")
             }
             _ => Ok(()),
         }

@@ -11,7 +11,7 @@
 //! moment while it was under way.
 
 use crate::event::{TenantEvent, TenantReply};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use groups::record::Record as GroupRecord;
@@ -52,7 +52,7 @@ fn committed_offset(event: AnyEvent<'_>) -> Option<u64> {
 }
 
 impl Check for AccessNeedsPermission {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let changed = ledger.metadata.new_record.as_ref().and_then(|(_, record, _)| request_id(record));
         let changed = changed.or_else(|| committed_offset(observed.event));
         let id = match observed.event {
@@ -65,10 +65,10 @@ impl Check for AccessNeedsPermission {
         if let Some(TenantReply::Listed(names)) = &sent.reply
             && let Some(name) = names.iter().find(|name| !ledger.access.may_list(sent, name))
         {
-            return Err(format!("{request} listed '{name}', which the user could not describe during the request"));
+            return fail!(Cluster, "{request} listed '{name}', which the user could not describe during the request");
         }
         let effect = match (&sent.reply, self.performed.contains(&request.id)) {
-            (Some(TenantReply::Denied), true) => return Err(format!("{request} was denied, but made its change")),
+            (Some(TenantReply::Denied), true) => return fail!(Cluster, "{request} was denied, but made its change"),
             (_, true) => "made its change",
             (Some(TenantReply::Records(..)), false) => "returned records",
             (Some(TenantReply::Allowed | TenantReply::Admitted | TenantReply::Listed(_)), false) => "was allowed",
@@ -76,7 +76,9 @@ impl Check for AccessNeedsPermission {
         };
         match ledger.access.may_allow(sent) {
             true => Ok(()),
-            false => Err(format!("{request} {effect}, but the user had no permission at any time during the request")),
+            false => {
+                fail!(Cluster, "{request} {effect}, but the user had no permission at any time during the request")
+            }
         }
     }
 }

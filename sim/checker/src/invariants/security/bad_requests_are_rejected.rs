@@ -8,7 +8,7 @@
 //! Source: `LogValidator`, `ProduceRequest.validateRecords`, `KafkaApis.handleProduceRequest` (`Topic.isInternal`).
 
 use crate::event::{ClientEvent, RawReply, RawRequest};
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use protocol::error_code::ErrorCode;
 
 /// Checks the broker's responses to the raw protocol client.
@@ -20,7 +20,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Client], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Client(ClientEvent::RawReplied { at, request, reply }) = observed.event else { return Ok(()) };
     let is_wrong = matches!(
         (request, reply),
@@ -30,7 +30,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     );
     // Faults can delay responses, so a timeout is a violation only if no fault has been injected.
     let is_wrong = is_wrong || (*reply == RawReply::TimedOut && ledger.faults.counts.is_empty());
-    if is_wrong { Err(format!("{at}: the leader was sent {request}: {reply}")) } else { Ok(()) }
+    if is_wrong { fail!(Cluster, "{at}: the leader was sent {request}: {reply}") } else { Ok(()) }
 }
 
 #[cfg(test)]

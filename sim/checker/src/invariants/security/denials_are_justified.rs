@@ -8,7 +8,7 @@
 //! any moment while it was under way.
 
 use crate::event::{TenantEvent, TenantReply};
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 
 /// Compares each denial that a tenant gets with the reference model.
 pub const INVARIANT: Invariant = Invariant {
@@ -18,7 +18,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Tenant], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Tenant(TenantEvent { request, reply }) = observed.event else { return Ok(()) };
     let Some(sent) = ledger.access.request(request.id) else { return Ok(()) };
     let denial = match reply {
@@ -33,7 +33,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
         }
         _ => return Ok(()),
     };
-    Err(format!("{request} {denial}, but the user had the permission throughout the request"))
+    fail!(Cluster, "{request} {denial}, but the user had the permission throughout the request")
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 
 use super::{LeaderCheck, LeaderStep};
 use crate::event::{AcknowledgeReply, ShareAction, ShareClientEvent};
-use crate::invariants::{AnyEvent, Invariant, Ledger};
+use crate::invariants::{AnyEvent, Invariant, Ledger, Verdict};
 use crate::ledger::each_offset;
 use broker_events::{ChangeCause, DeliveryAction};
 use collections::SortedMap;
@@ -81,7 +81,7 @@ impl LeaderCheck for AcknowledgementsAreDurable {
         Ok(())
     }
 
-    fn other_event(&mut self, _ledger: &Ledger, event: AnyEvent<'_>) -> Result<(), String> {
+    fn other_event(&mut self, _ledger: &Ledger, event: AnyEvent<'_>) -> Verdict {
         let AnyEvent::ShareClient(ShareClientEvent { group, action, .. }) = event else { return Ok(()) };
         let ShareAction::AcknowledgeCompleted { from, offsets, reply: AcknowledgeReply::Confirmed } = action else {
             return Ok(());
@@ -92,7 +92,10 @@ impl LeaderCheck for AcknowledgementsAreDurable {
             offsets.iter().filter(|(_, kind)| matches!(kind, AcknowledgeType::Accept | AcknowledgeType::Reject));
         match ended.find(|(offset, _)| !by_epoch.values().any(|confirmed| confirmed.has_ended_delivery(**offset))) {
             Some((offset, kind)) => {
-                Err(format!("{group}: {kind:?} of {from} offset {offset} is confirmed, but not stored"))
+                fail!(
+                    Read(group.to_string(), from.by_id(), *offset),
+                    "{group}: {kind:?} of {from} offset {offset} is confirmed, but not stored"
+                )
             }
             None => Ok(()),
         }

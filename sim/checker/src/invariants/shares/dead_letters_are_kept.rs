@@ -9,7 +9,7 @@
 //! - the record was finished after the final read had begun, or that read did not complete.
 
 use crate::event::{ClientEvent, RecordTag, ShareAction, ShareClientEvent};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict};
 use crate::ledger::each_offset;
 use broker_events::{ChangeCause, DeliveryAction, ShareEvent};
 use collections::SortedMap;
@@ -59,7 +59,7 @@ fn may_lack_letters(ledger: &Ledger, topic_id: TopicId) -> bool {
 }
 
 impl Check for DeadLettersAreKept {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Share(ShareEvent::Leader(key, _, DeliveryAction::Changed(ChangeCause::DeadLetter, batches)))
                 if !self.is_ending =>
@@ -85,12 +85,17 @@ impl Check for DeadLettersAreKept {
         Ok(())
     }
 
-    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Verdict {
         let mut unread =
             self.unread.iter().filter(|((key, _), _)| end.drained && !ledger.metadata.is_topic_deleted(key.tp));
         match unread.find(|(_, topic)| !may_lack_letters(ledger, **topic)) {
             Some(((key, offset), topic)) => {
-                Err(format!("{} has given up {} offset {offset}, which {topic} lacks", key.group_id, key.tp))
+                fail!(
+                    SharePartition(key.clone()),
+                    "{} has given up {} offset {offset}, which {topic} lacks",
+                    key.group_id,
+                    key.tp
+                )
             }
             None => Ok(()),
         }
@@ -111,7 +116,7 @@ mod tests {
         let mut ledger = held(INVARIANT).ledger;
         let end = RunEnd { unsettled: None, drained: true };
         check.unread.insert((key(), Offset(0)), key().tp.topic_id);
-        assert_violation(check.at_end(&mut ledger, &end), "workers has given up");
+        assert_violation(check.at_end(&mut ledger, &end).map_err(|failure| failure.message), "workers has given up");
         let action = ShareAction::DeadLetterRead(named_partition().name(), Offset(0), None);
         let read = ShareClientEvent { group: "workers".into(), member_id: "".into(), action };
         let observed = ObservedEvent {

@@ -5,7 +5,7 @@
 //! not apply if the faults destroyed this record or a later one, which may have been its marker.
 
 use crate::event::{ShareAction, ShareClientEvent, ShareDelivery};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Visibility;
 
 pub const INVARIANT: Invariant = Invariant {
@@ -14,7 +14,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Member], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::ShareClient(ShareClientEvent { group, action: ShareAction::Delivered(delivery), .. }) =
         observed.event
     else {
@@ -22,14 +22,17 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     };
     let ShareDelivery { from, offset, is_read_committed, .. } = delivery;
     if ledger.committed.get(from.by_id()).is_none_or(|log| *offset >= log.highest_high_watermark) {
-        return Err(format!("{group} got {from} offset {offset}, which is not committed"));
+        return fail!(Partition(from.by_id()), "{group} got {from} offset {offset}, which is not committed");
     }
     match ledger.committed.visibility(from.by_id(), *offset) {
         Visibility::Visible => Ok(()),
         Visibility::Undecided | Visibility::Aborted if !is_read_committed => Ok(()),
         // The record, or the marker that committed it, may be lost.
         _ if ledger.exemption_rules().covers_offsets_from(from.by_id(), *offset) => Ok(()),
-        visibility => Err(format!("{group} got {from} offset {offset}, which is {visibility:?}")),
+        visibility => fail!(
+            Read(group.to_string(), from.by_id(), *offset),
+            "{group} got {from} offset {offset}, which is {visibility:?}"
+        ),
     }
 }
 

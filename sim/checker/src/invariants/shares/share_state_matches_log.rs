@@ -6,7 +6,7 @@
 //! Deleted topics are left out. The replay uses the coordinator's own code, so a record that this code always applies
 //! wrongly goes unnoticed.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Batch, Exemption};
 use broker_events::ShareEvent;
 use collections::SortedMap;
@@ -46,7 +46,7 @@ fn replay(appended: &Appended, batches: &[Batch]) -> Option<StoredShares> {
 }
 
 impl Check for ShareStateMatchesLog {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if let AnyEvent::Share(ShareEvent::Written { partition, leader_epoch, base_offset, records }) = observed.event {
             self.appended.entry(*partition).or_default().insert((*leader_epoch, *base_offset), records.clone());
         }
@@ -77,7 +77,12 @@ impl Check for ShareStateMatchesLog {
         let mut keys = found.keys().chain(whole.keys()).filter(|key| !ledger.metadata.is_topic_deleted(key.tp));
         match keys.find(|key| found.get(*key) != whole.get(*key)) {
             Some(key) => {
-                Err(format!("{tp}, {how}, has {:?} for {key}, but {:?} was written", found.get(key), whole.get(key)))
+                fail!(
+                    Replica(observed.broker, tp),
+                    "{tp}, {how}, has {:?} for {key}, but {:?} was written",
+                    found.get(key),
+                    whole.get(key)
+                )
             }
             None => Ok(()),
         }

@@ -5,7 +5,7 @@
 //! A write that began before that load may still succeed.
 
 use super::{LeaderCheck, LeaderStep};
-use crate::invariants::{AnyEvent, Invariant, Ledger};
+use crate::invariants::{AnyEvent, Invariant, Ledger, Verdict};
 use broker_events::{DeliveryAction, ShareEvent};
 use collections::SortedMap;
 use protocol::{
@@ -53,7 +53,7 @@ impl LeaderCheck for StaleLeadersAreFenced {
         }
     }
 
-    fn other_event(&mut self, _ledger: &Ledger, event: AnyEvent<'_>) -> Result<(), String> {
+    fn other_event(&mut self, _ledger: &Ledger, event: AnyEvent<'_>) -> Verdict {
         let AnyEvent::Share(ShareEvent::Written { records, .. }) = event else { return Ok(()) };
         for (key, value) in records.iter().filter_map(|record| Some((&record.key, record.value.as_ref()?))) {
             let highest = self.written.entry(key.clone()).or_insert(LeaderEpoch(0));

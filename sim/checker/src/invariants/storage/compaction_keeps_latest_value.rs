@@ -20,7 +20,7 @@
 
 use crate::event::{ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag};
 use crate::invariants::{
-    AnyEvent, Check, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent, RunEnd,
+    AnyEvent, Check, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent, RunEnd, Verdict,
 };
 use crate::ledger::{Exemption, Visibility};
 use crate::time::{SimTime, whole_millis};
@@ -106,7 +106,7 @@ struct CompactionKeepsLatestValue {
 }
 
 impl Check for CompactionKeepsLatestValue {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         self.config_changed(ledger);
         match observed.event {
             AnyEvent::Client(event) => self.client_event(ledger, event, observed.at),
@@ -122,7 +122,7 @@ impl Check for CompactionKeepsLatestValue {
         Ok(())
     }
 
-    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Verdict {
         if !end.drained {
             return Ok(());
         }
@@ -244,15 +244,18 @@ impl CompactionKeepsLatestValue {
         (broker, tp): (BrokerId, TopicPartition),
         to: Offset,
         batches: &[CleanedBatch],
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let committed = ledger.committed.true_high_watermark(tp);
         if to > committed {
-            return Err(format!("{tp}: broker {broker} compacts up to {to}, past committed offset {committed}"));
+            return fail!(
+                Replica(broker, tp),
+                "{tp}: broker {broker} compacts up to {to}, past committed offset {committed}"
+            );
         }
         let Some(topic) = ledger.metadata.image.topic(tp.topic_id) else { return Ok(()) };
         let is_compacted = self.compacted.contains(&tp.topic_id);
         if !is_compacted && batches.iter().any(|batch| !batch.removed.is_empty()) {
-            return Err(format!("{tp}: broker {broker} compacts a topic whose cleanup.policy is delete"));
+            return fail!(Replica(broker, tp), "{tp}: broker {broker} compacts a topic whose cleanup.policy is delete");
         }
         let name = NamedPartition { topic: topic.name.clone(), topic_id: tp.topic_id, partition: tp.partition };
         let Some(partition) = self.partitions.get(&name) else { return Ok(()) };
@@ -280,26 +283,25 @@ impl CompactionKeepsLatestValue {
                 continue;
             }
             if !is_tombstone {
-                return Err(format!("{name}: broker {broker} removed {offset}, the latest value of key {key}"));
+                return fail!(
+                    Replica(broker, tp),
+                    "{name}: broker {broker} removed {offset}, the latest value of key {key}"
+                );
             }
             if age_ms + ledger.clocks.age_error_ms(broker, ledger.now) < limit_ms
                 || !ledger.exemptions.grant(Exemption::ClockError)
             {
-                return Err(format!(
+                return fail!(
+                    Replica(broker, tp),
                     "{name}: broker {broker} removed {offset}, a tombstone for key {key}, after only {age_ms} ms"
-                ));
+                );
             }
         }
         Ok(())
     }
 
     /// Checks the records that the final drain read from a partition.
-    fn check_drained(
-        &self,
-        ledger: &Ledger,
-        name: &NamedPartition,
-        partition: &PartitionHistory,
-    ) -> Result<(), String> {
+    fn check_drained(&self, ledger: &Ledger, name: &NamedPartition, partition: &PartitionHistory) -> Verdict {
         let deleted = ledger.committed.deleted_below(name.by_id());
         let mut keys: SortedMap<u32, Vec<(Offset, KnownRecord)>> = SortedMap::new();
         for (offset, known) in
@@ -322,7 +324,10 @@ impl CompactionKeepsLatestValue {
                 continue;
             }
             if !known.keyed.is_tombstone {
-                return Err(format!("{name}: offset {last}, the latest value of key {key}, is missing"));
+                return fail!(
+                    offset(name.by_id(), *last),
+                    "{name}: offset {last}, the latest value of key {key}, is missing"
+                );
             }
             let is_excused = |value: Offset| {
                 partition.is_compacted_by_next_leader(value, *last)
@@ -330,7 +335,10 @@ impl CompactionKeepsLatestValue {
             };
             let mut values = earlier.iter().filter(|(_, known)| known.is_read && !known.keyed.is_tombstone);
             if let Some((stale, _)) = values.find(|(at, _)| !is_excused(*at)) {
-                return Err(format!("{name}: key {key} was deleted at {last}, but its value at {stale} reappeared"));
+                return fail!(
+                    Partition(name.by_id()),
+                    "{name}: key {key} was deleted at {last}, but its value at {stale} reappeared"
+                );
             }
         }
         Ok(())

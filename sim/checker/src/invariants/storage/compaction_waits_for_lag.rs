@@ -4,7 +4,7 @@
 //! As in Kafka, this does not hold for the part of a log that was compacted before the lag was raised. It is not checked
 //! after a fault of any clock.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::whole_millis;
 use collections::SortedMap;
 use metadata::config::topic_keys;
@@ -27,7 +27,7 @@ struct CompactionWaitsForLag {
 }
 
 impl Check for CompactionWaitsForLag {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Log(LogEvent::Cleaned { partition: tp, to, batches, .. }) = observed.event else { return Ok(()) };
         let broker = observed.broker;
         let clean_below = self.clean_below.entry((broker, *tp)).or_default();
@@ -48,10 +48,11 @@ impl Check for CompactionWaitsForLag {
             for (offset, timestamp) in written.iter().flat_map(|written| &written.timestamps) {
                 let age_ms = now_ms.saturating_sub(timestamp.0);
                 if age_ms < lag_ms && cleaned.removed.contains(offset) {
-                    return Err(format!(
+                    return fail!(
+                        Replica(broker, *tp),
                         "{tp}: broker {broker} compacts offset {offset} at an age of {age_ms} ms, but \
                          min.compaction.lag.ms is {lag_ms}"
-                    ));
+                    );
                 }
             }
         }

@@ -10,7 +10,7 @@
 //! tombstones of a recreated topic, or of a key that has had an unacknowledged send or one without idempotence.
 
 use crate::event::{ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordKey, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -114,12 +114,7 @@ impl CopiesMissNoDeletion {
     }
 
     /// Follows an event of a log, and checks the offsets that it skips.
-    fn log_event(
-        &mut self,
-        ledger: &Ledger,
-        (broker, is_future): (BrokerId, bool),
-        event: &LogEvent,
-    ) -> Result<(), String> {
+    fn log_event(&mut self, ledger: &Ledger, (broker, is_future): (BrokerId, bool), event: &LogEvent) -> Verdict {
         let tp = AnyEvent::Log(event).replica_partition().expect("a log belongs to a partition");
         let log = self.logs.entry((broker, tp, is_future)).or_default();
         match event {
@@ -156,7 +151,7 @@ impl CopiesMissNoDeletion {
         ledger: &Ledger,
         (broker, tp, is_future): (BrokerId, TopicPartition, bool),
         skipped: std::ops::Range<Offset>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let Some(committed) = ledger.committed.get(tp) else { return Ok(()) };
         let log = &self.logs[&(broker, tp, is_future)];
         let deleted = ledger.committed.deleted_below(tp);
@@ -173,14 +168,15 @@ impl CopiesMissNoDeletion {
             .filter_map(|((_, at), values)| Some(("tombstone", *at, values.iter().copied().find(is_held)?)));
         let Some((what, at, held)) = markers.chain(tombstones).max_by_key(|(_, at, _)| *at) else { return Ok(()) };
         let copy = if is_future { "future replica" } else { "replica" };
-        Err(format!(
+        fail!(
+            Replica(broker, tp),
             "{tp}: the {copy} on broker {broker} has the record at offset {held}, but skips its {what} at {at}"
-        ))
+        )
     }
 }
 
 impl Check for CopiesMissNoDeletion {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         match observed.event {
             AnyEvent::Log(event) => return self.log_event(ledger, (broker, false), event),

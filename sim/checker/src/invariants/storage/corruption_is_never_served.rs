@@ -8,7 +8,7 @@
 //! The check relies on the receiver: it fails when a consumer or a follower reports a corrupt batch.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 
 /// Detects corrupt batches that reach a consumer or a follower.
@@ -19,7 +19,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Client], check)
 };
 
-fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let (partition, receiver) = match observed.event {
         AnyEvent::Replica(ReplicaEvent::CorruptBatch { partition }) => {
             (*partition, format!("broker {}", observed.broker))
@@ -29,7 +29,7 @@ fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), Strin
         }
         _ => return Ok(()),
     };
-    Err(format!("{partition}: {receiver} received a corrupt batch"))
+    fail!(Partition(partition), "{partition}: {receiver} received a corrupt batch")
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 
 use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
@@ -54,7 +54,7 @@ impl DamageIsRepaired {
         self.outdated.retain(|id| !is_gone(id));
     }
 
-    fn log_event(&mut self, ledger: &Ledger, id @ (broker, tp): ReplicaId, event: &LogEvent) -> Result<(), String> {
+    fn log_event(&mut self, ledger: &Ledger, id @ (broker, tp): ReplicaId, event: &LogEvent) -> Verdict {
         match event {
             LogEvent::Damaged { .. } => {
                 self.damaged.insert(id, ledger.now);
@@ -75,9 +75,10 @@ impl DamageIsRepaired {
                         .any(|batch| !ledger.compaction.is_compacted_away(tp, batch))
                 });
                 if *origin == AppendOrigin::Follower && has_records && !ledger.metadata.is_quorum_restored() {
-                    return Err(format!(
+                    return fail!(
+                        Replica(broker, tp),
                         "{tp}: broker {broker} continues a log that it compacted against lost records"
-                    ));
+                    );
                 }
             }
             LogEvent::Restarted { .. } | LogEvent::Deleted { .. } | LogEvent::Failed { .. } => {
@@ -88,7 +89,7 @@ impl DamageIsRepaired {
         Ok(())
     }
 
-    fn check_deadlines(&mut self, ledger: &Ledger) -> Result<(), String> {
+    fn check_deadlines(&mut self, ledger: &Ledger) -> Verdict {
         for (&(broker, tp), since) in &mut self.damaged {
             if !ledger.replication().is_repairable(broker, tp)
                 || ledger.setup.has_property(broker_keys::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND)
@@ -96,9 +97,10 @@ impl DamageIsRepaired {
                 *since = ledger.now;
             }
             if self.faults.fault_free_for(*since, ledger.now) > REPAIR_MAX + ledger.setup.failover_allowance {
-                return Err(format!(
+                return fail!(
+                    Replica(broker, tp),
                     "{tp}: broker {broker} does not repair its log, although other replicas have the batches"
-                ));
+                );
             }
         }
         // Later damage has to be noticed first.
@@ -112,7 +114,7 @@ impl DamageIsRepaired {
 }
 
 impl Check for DamageIsRepaired {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Replica(&ReplicaEvent::Directory { partition: tp, action: DirectoryAction::Rebuilt { .. } }) =
             observed.event
         else {
@@ -132,13 +134,17 @@ impl Check for DamageIsRepaired {
             .filter(|batch| batch.end() > old.log_start_offset && !ledger.compaction.is_compacted_away(tp, batch));
         match batches.find(|batch| copy.get(&batch.base_offset) != Some(&(batch.leader_epoch, batch.crc))) {
             Some(lost) => {
-                Err(format!("{tp}: broker {broker} rebuilds its log without its batch at offset {}", lost.base_offset))
+                fail!(
+                    Replica(broker, tp),
+                    "{tp}: broker {broker} rebuilds its log without its batch at offset {}",
+                    lost.base_offset
+                )
             }
             None => Ok(()),
         }
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         match observed.event {
             AnyEvent::Log(event) => {

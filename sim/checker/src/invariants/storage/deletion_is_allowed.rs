@@ -19,7 +19,7 @@
 //! `__share_group_state`. A record that any replica has compacted away does not count toward the age of its segment.
 
 use crate::event::{ClientEvent, ClusterEvent, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use crate::time::{SimTime, whole_millis};
 use broker_events::{ReplicaEvent, TierEvent};
@@ -169,16 +169,20 @@ impl DeletionIsAllowed {
         broker: BrokerId,
         tp: TopicPartition,
         (to, kept_bytes): (Offset, u64),
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let committed = ledger.committed.get(tp).map_or(Offset::ZERO, |committed| committed.highest_high_watermark);
         if to > committed {
-            return Err(format!(
+            return fail!(
+                Replica(broker, tp),
                 "{tp}: broker {broker} deletes up to {to}, but offsets from {committed} on are not committed"
-            ));
+            );
         }
         let before = self.starts.insert((broker, tp), to);
         if before.is_some_and(|before| before > to) {
-            return Err(format!("{tp}: log start offset of broker {broker} decreased from {before:?} to {to}"));
+            return fail!(
+                Replica(broker, tp),
+                "{tp}: log start offset of broker {broker} decreased from {before:?} to {to}"
+            );
         }
         if ledger.is_offloading(broker, tp, to) {
             return Ok(());
@@ -187,13 +191,7 @@ impl DeletionIsAllowed {
     }
 
     /// Checks the log start offset of a tiered replica.
-    fn check_remote_start(
-        &mut self,
-        ledger: &Ledger,
-        broker: BrokerId,
-        tp: TopicPartition,
-        to: Offset,
-    ) -> Result<(), String> {
+    fn check_remote_start(&mut self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition, to: Offset) -> Verdict {
         let discarded_below = ledger.objects.discarded_below(tp).min(ledger.committed.deleted_below(tp));
         let is_new = to > self.max_deleted.get(&tp).copied().unwrap_or_default().max(discarded_below);
         let Some(replica) = ledger.nodes.replica(broker, tp).filter(|_| is_new) else {
@@ -215,7 +213,7 @@ impl DeletionIsAllowed {
         broker: BrokerId,
         tp: TopicPartition,
         (to, kept_bytes): (Offset, u64),
-    ) -> Result<(), String> {
+    ) -> Verdict {
         if self.delete_all_until.get(&tp).is_some_and(|until| ledger.now <= *until) {
             self.note_request(tp, to);
         }
@@ -237,7 +235,7 @@ impl DeletionIsAllowed {
         let is_clock_error = || forbids(youngest.map(|(age_ms, error_ms)| age_ms + error_ms)).is_none();
         match forbids(youngest.map(|(age_ms, _)| age_ms)) {
             Some(_) if is_clock_error() && ledger.exemptions.grant(Exemption::ClockError) => Ok(()),
-            Some(reason) => Err(format!("{tp}: broker {broker} deletes up to {to}, {reason}")),
+            Some(reason) => fail!(Replica(broker, tp), "{tp}: broker {broker} deletes up to {to}, {reason}"),
             None => Ok(()),
         }
     }
@@ -347,7 +345,7 @@ fn uses_log_append_time(ledger: &Ledger, tp: TopicPartition) -> bool {
 }
 
 impl Check for DeletionIsAllowed {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         match observed.event {
             AnyEvent::Client(event) => {
@@ -403,7 +401,10 @@ impl Check for DeletionIsAllowed {
             AnyEvent::Log(LogEvent::Restarted { partition, at })
                 if *at > ledger.committed.deleted_below(*partition) =>
             {
-                Err(format!("{partition}: broker {broker} resets its log to {at}, but no replica deleted that far"))
+                fail!(
+                    Replica(broker, *partition),
+                    "{partition}: broker {broker} resets its log to {at}, but no replica deleted that far"
+                )
             }
             AnyEvent::Log(LogEvent::Restarted { partition, .. } | LogEvent::Deleted { partition }) => {
                 self.starts.remove(&(broker, *partition));
@@ -418,10 +419,11 @@ impl Check for DeletionIsAllowed {
                 let start =
                     ledger.nodes.replica(broker, *partition).map_or(Offset::ZERO, |replica| replica.log_start_offset);
                 match self.min_start.get(&(broker, *partition)) {
-                    Some(min_start) if start < *min_start => Err(format!(
+                    Some(min_start) if start < *min_start => fail!(
+                        Replica(broker, *partition),
                         "{partition}: all live replicas deleted the records below {min_start}, but broker \
                          {broker} became leader with log start offset {start}"
-                    )),
+                    ),
                     _ => Ok(()),
                 }
             }

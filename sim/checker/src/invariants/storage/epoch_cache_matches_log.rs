@@ -5,7 +5,7 @@
 //! Replicas use this cache to find where their logs diverge. An entry may be missing or start elsewhere if compaction
 //! has removed the batches that would show it. Entries that start in a damaged range are ignored.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Batch, CompactionHistory, Replica};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -63,7 +63,7 @@ fn adjust_for_compaction(
 }
 
 impl Check for EpochCacheMatchesLog {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let (partition, entries) = match observed.event {
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
                 self.truncated.insert((observed.broker, *partition), *to);
@@ -110,10 +110,11 @@ impl Check for EpochCacheMatchesLog {
         if is_increasing && same {
             return Ok(());
         }
-        Err(format!(
+        fail!(
+            Replica(observed.broker, *partition),
             "{partition}: broker {} has epoch cache {cached:?}, but its log has {expected:?} and ends at {end}",
             observed.broker
-        ))
+        )
     }
 }
 

@@ -2,7 +2,7 @@
 //! reopened. The contents of the device are unknown, and a later successful fsync does not cover the dropped pages
 //! (KIP-112; Rebello and others, 2020: "Can applications recover from fsync failures?").
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedSet;
 use protocol::ids::{BrokerId, TopicPartition};
 use runtime::observe::Event;
@@ -22,7 +22,7 @@ struct FailureIsFinal {
 }
 
 impl Check for FailureIsFinal {
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Log(event) = observed.event else { return Ok(()) };
         let broker = observed.broker;
         match event {
@@ -37,7 +37,10 @@ impl Check for FailureIsFinal {
                 if self.failed.contains(&(broker, *partition)) =>
             {
                 let kind = event.kind();
-                return Err(format!("{partition}: {kind} at {offset} on broker {broker} after an I/O error"));
+                return fail!(
+                    Replica(broker, *partition),
+                    "{partition}: {kind} at {offset} on broker {broker} after an I/O error"
+                );
             }
             _ => {}
         }

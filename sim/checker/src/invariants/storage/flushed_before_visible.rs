@@ -6,7 +6,7 @@
 //! without a leader, and records that the faults destroyed.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::config::topic_keys;
@@ -58,7 +58,7 @@ impl FlushedBeforeVisible {
 }
 
 impl Check for FlushedBeforeVisible {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         self.config_changed(ledger);
         let synced_on = |broker, tp| ledger.nodes.replica(broker, tp).map_or(Offset::ZERO, |replica| replica.synced);
         match observed.event {
@@ -85,9 +85,10 @@ impl Check for FlushedBeforeVisible {
         if *offset < synced || ledger.exemption_rules().covers_offset(tp, *offset) {
             return Ok(());
         }
-        Err(format!(
+        fail!(
+            offset(tp, *offset),
             "{from}: a consumer read offset {offset}, but the log of leader {leader} is synced only up to {synced}"
-        ))
+        )
     }
 }
 

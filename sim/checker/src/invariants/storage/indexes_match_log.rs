@@ -19,7 +19,7 @@ use super::log_files::{
     with_extension,
 };
 use crate::event::{DirectoryImage, Inspection};
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use bytes::Buf;
 use collections::SortedMap;
 use protocol::{
@@ -44,10 +44,17 @@ const TIME_ENTRY_BYTES: usize = 12;
 const TRANSACTION_ENTRY_BYTES: usize = 34;
 const NO_TIMESTAMP: WallMillis = WallMillis(-1);
 
-fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
-    let AnyEvent::Inspection(Inspection::RewrittenLog { state, log, .. }) = observed.event else { return Ok(()) };
-    judge(state, log)
-        .map_err(|what| format!("{} on broker {}, after its {}: {what}", log.path, observed.broker, state.after))
+fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
+    let AnyEvent::Inspection(Inspection::RewrittenLog { in_use, state, log }) = observed.event else { return Ok(()) };
+    judge(state, log).map_err(|what| {
+        failure!(
+            replica_or_node(observed.broker, *in_use),
+            "{} on broker {}, after its {}: {what}",
+            log.path,
+            observed.broker,
+            state.after
+        )
+    })
 }
 
 fn judge(state: &DerivedState, log: &DirectoryImage) -> Result<(), String> {

@@ -4,7 +4,7 @@
 //! The check has two parts. The first log that a broker opens for a partition of that id is empty. And each batch that
 //! log recovery scans was once written to that partition, unless a fault has corrupted it.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedSet;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use storage::event::LogEvent;
@@ -29,7 +29,7 @@ fn is_written(ledger: &Ledger, (tp, at, epoch, crc): (TopicPartition, Offset, Le
 }
 
 impl Check for LogMatchesTopicId {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         match observed.event {
             AnyEvent::Log(LogEvent::Appended { partition, .. }) => {
@@ -43,17 +43,13 @@ impl Check for LogMatchesTopicId {
                     corrupt == *base_offset || is_written(ledger, (*partition, corrupt, *leader_epoch, *crc))
                 }) && !is_written(ledger, (*partition, *base_offset, *leader_epoch, *crc)) =>
             {
-                Err(format!(
-                    "{partition}: broker {broker} recovered batch {crc:08x} of leader epoch {leader_epoch} at \
-                     offset {base_offset}, which was never written to this topic"
-                ))
+                fail!(Replica(broker, *partition), "{partition}: broker {broker} recovered batch {crc:08x} of leader epoch {leader_epoch} at \
+                     offset {base_offset}, which was never written to this topic")
             }
             AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) => {
                 if self.known.insert((broker, *partition)) && log_end_offset > log_start_offset {
-                    return Err(format!(
-                        "{partition}: broker {broker} never hosted this topic, but opened a log with offsets \
-                         {log_start_offset} to {log_end_offset}"
-                    ));
+                    return fail!(Replica(broker, *partition), "{partition}: broker {broker} never hosted this topic, but opened a log with offsets \
+                         {log_start_offset} to {log_end_offset}");
                 }
                 Ok(())
             }

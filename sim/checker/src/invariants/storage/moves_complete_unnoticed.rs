@@ -10,7 +10,7 @@
 
 use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use crate::time::SimTime;
 use broker_events::{DirectoryAction, ReplicaEvent};
@@ -50,12 +50,7 @@ struct MovesCompleteUnnoticed {
 }
 
 impl MovesCompleteUnnoticed {
-    fn check_action(
-        &mut self,
-        ledger: &Ledger,
-        key: (BrokerId, TopicPartition),
-        action: &DirectoryAction,
-    ) -> Result<(), String> {
+    fn check_action(&mut self, ledger: &Ledger, key: (BrokerId, TopicPartition), action: &DirectoryAction) -> Verdict {
         let (broker, tp) = key;
         match action {
             DirectoryAction::MoveStarted if !self.faults.has_disk_errors(broker) => {
@@ -67,9 +62,10 @@ impl MovesCompleteUnnoticed {
             DirectoryAction::MoveAborted
                 if self.moves.remove(&key).is_some() && !ledger.corruption.is_corrupt(broker, tp) =>
             {
-                return Err(format!(
+                return fail!(
+                    Replica(broker, tp),
                     "{tp}: broker {broker} gives up its move, although its disks and its log are intact"
-                ));
+                );
             }
             DirectoryAction::Frozen => {
                 self.frozen_at.insert(key, ledger.now);
@@ -77,14 +73,17 @@ impl MovesCompleteUnnoticed {
             DirectoryAction::ProduceRejected
                 if self.frozen_at.get(&key).is_none_or(|at| ledger.now < *at + STALL_MIN) =>
             {
-                return Err(format!("{tp}: broker {broker} rejects a Produce request because the replica is moving"));
+                return fail!(
+                    Replica(broker, tp),
+                    "{tp}: broker {broker} rejects a Produce request because the replica is moving"
+                );
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn check_deadlines(&mut self, ledger: &Ledger) -> Result<(), String> {
+    fn check_deadlines(&mut self, ledger: &Ledger) -> Verdict {
         let deadline = MOVE_MAX + ledger.setup.failover_allowance;
         let is_late = |((broker, _), since): &(&(BrokerId, _), &SimTime)| {
             let since = self.throttled_until.get(broker).map_or(**since, |until| (*until).clamp(**since, ledger.now));
@@ -95,12 +94,16 @@ impl MovesCompleteUnnoticed {
         if ledger.corruption.is_corrupt(broker, tp) && ledger.exemptions.grant(Exemption::SlowMove) {
             return Ok(());
         }
-        Err(format!("{tp}: broker {broker} has not completed its move after {} s without faults", deadline.as_secs()))
+        fail!(
+            Replica(broker, tp),
+            "{tp}: broker {broker} has not completed its move after {} s without faults",
+            deadline.as_secs()
+        )
     }
 }
 
 impl Check for MovesCompleteUnnoticed {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::Directory { partition, action }) => {
                 self.check_action(ledger, (observed.broker, *partition), action)?;

@@ -2,7 +2,7 @@
 //! injected into it. Re-replicating an intact replica would mask another bug, such as an incorrect epoch end offset
 //! (KIP-279). A torn write that counted as damage would need an operator.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use storage::event::LogEvent;
 
@@ -14,7 +14,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Log], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let (AnyEvent::Replica(ReplicaEvent::CorruptionFound { partition })
     | AnyEvent::Log(LogEvent::Damaged { partition, .. })) = observed.event
     else {
@@ -23,7 +23,11 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     if ledger.corruption.is_corrupt(observed.broker, *partition) {
         return Ok(());
     }
-    Err(format!("{partition}: broker {} reports its replica as corrupt, but it is intact", observed.broker))
+    fail!(
+        Replica(observed.broker, *partition),
+        "{partition}: broker {} reports its replica as corrupt, but it is intact",
+        observed.broker
+    )
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@
 //! The simulator decides whether an exit has such a reason, and this file reports the result.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use protocol::ids::BrokerId;
 
 /// Detects unjustified process exits.
 pub const INVARIANT: Invariant = Invariant {
@@ -19,10 +20,13 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Simulator], check)
 };
 
-fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(_ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     match observed.event {
         AnyEvent::Simulator(ClusterEvent::Exited { broker, justified: false }) => {
-            Err(format!("node {broker} exited unexpectedly: the state of its disks is no reason for that"))
+            fail!(
+                Node(BrokerId(*broker)),
+                "node {broker} exited unexpectedly: the state of its disks is no reason for that"
+            )
         }
         _ => Ok(()),
     }

@@ -17,7 +17,7 @@ mod raft;
 mod tests;
 
 use crate::event::{DirectoryImage, FileImage, Inspection, Promise};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use storage::{Checkpoint, EpochEntry, checkpoint, directory, event::LogEvent};
@@ -40,7 +40,7 @@ struct PromisesAreDurable {
 }
 
 impl Check for PromisesAreDurable {
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let node = observed.broker;
         match observed.event {
             AnyEvent::Log(LogEvent::Epochs { partition, entries }) => {
@@ -48,7 +48,7 @@ impl Check for PromisesAreDurable {
                 Ok(())
             }
             AnyEvent::Inspection(Inspection::Promise(promise)) => {
-                self.judge(node, promise).map_err(|what| format!("node {node} {what}"))
+                self.judge(node, promise).map_err(|what| failure!(Node(node), "node {node} {what}"))
             }
             _ => Ok(()),
         }

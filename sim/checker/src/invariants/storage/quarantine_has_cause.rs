@@ -13,7 +13,7 @@
 //! `truncated_data_is_quarantined` checks the converse: that a broker quarantines records when it must.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Batch;
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::SortedSet;
@@ -37,7 +37,7 @@ struct QuarantineHasCause {
 }
 
 impl QuarantineHasCause {
-    fn check_cause(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Result<(), String> {
+    fn check_cause(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition)) -> Verdict {
         // Without records, the directory is that of an earlier topic of the same name.
         if ledger.nodes.replica(broker, tp).is_none_or(|replica| replica.log_end_offset == Offset::ZERO) {
             return Ok(());
@@ -53,7 +53,10 @@ impl QuarantineHasCause {
         match has_cause {
             true => Ok(()),
             false => {
-                Err(format!("{tp}: broker {broker} quarantines records without an unclean election or corruption"))
+                fail!(
+                    Replica(broker, tp),
+                    "{tp}: broker {broker} quarantines records without an unclean election or corruption"
+                )
             }
         }
     }
@@ -72,7 +75,7 @@ impl QuarantineHasCause {
 }
 
 /// Checks that the log in use has the durable records of the second one, which the broker has quarantined.
-fn check_duplicate(ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Result<(), String> {
+fn check_duplicate(ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Verdict {
     let quarantined = ledger.nodes.get(broker).and_then(|node| node.second_logs.get(&tp));
     let Some((kept, quarantined)) = ledger.nodes.replica(broker, tp).zip(quarantined) else { return Ok(()) };
     let is_lost = |batch: &&Batch| {
@@ -80,16 +83,17 @@ fn check_duplicate(ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Res
     };
     let from = kept.log_start_offset.max(quarantined.log_start_offset);
     match quarantined.log.between(from, quarantined.synced).iter().find(is_lost) {
-        Some(lost) if !ledger.corruption.is_corrupt(broker, tp) => Err(format!(
+        Some(lost) if !ledger.corruption.is_corrupt(broker, tp) => fail!(
+            Replica(broker, tp),
             "{tp}: broker {broker} chooses between two logs, and quarantines the only one with its batch at offset {}",
             lost.base_offset
-        )),
+        ),
         _ => Ok(()),
     }
 }
 
 impl Check for QuarantineHasCause {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         self.metadata_changed(ledger);
         match observed.event {

@@ -10,7 +10,7 @@
 //! the log there, even if later records were synced.
 
 use crate::event::{ClusterEvent, DiskChange};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Batch, Node};
 use collections::SortedSet;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -33,7 +33,7 @@ struct RecoveryKeepsSynced {
 }
 
 /// Checks that a recovered batch is the last one that was written at its offset, and not one that a truncation removed.
-fn recovered(ledger: &Ledger, broker: BrokerId, event: &LogEvent) -> Result<(), String> {
+fn recovered(ledger: &Ledger, broker: BrokerId, event: &LogEvent) -> Verdict {
     let LogEvent::Recovered { partition, base_offset, leader_epoch, crc, .. } = event else {
         return Ok(());
     };
@@ -45,17 +45,19 @@ fn recovered(ledger: &Ledger, broker: BrokerId, event: &LogEvent) -> Result<(), 
     }
     let written = ledger.compaction.written_crc(*partition, *base_offset, *crc);
     match replica.log.at(*base_offset) {
-        Some(held) if held.crc != written || held.leader_epoch != *leader_epoch => Err(format!(
+        Some(held) if held.crc != written || held.leader_epoch != *leader_epoch => fail!(
+            Replica(broker, *partition),
             "{partition}: broker {broker} wrote batch {:08x} of leader epoch {} at offset {base_offset}, but \
              recovered {written:08x} of leader epoch {leader_epoch}",
-            held.crc, held.leader_epoch
-        )),
+            held.crc,
+            held.leader_epoch
+        ),
         _ => Ok(()),
     }
 }
 
 impl Check for RecoveryKeepsSynced {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if let AnyEvent::Log(event @ LogEvent::Recovered { .. }) = observed.event {
             return recovered(ledger, observed.broker, event);
         }
@@ -67,9 +69,10 @@ impl Check for RecoveryKeepsSynced {
         let deleted = ledger.committed.deleted_below(*partition);
         let start = replica.log_start_offset.max(deleted);
         if *log_start_offset > start {
-            return Err(format!(
+            return fail!(
+                Replica(broker, *partition),
                 "{partition}: broker {broker} recovered log start offset {log_start_offset}, but it was {start}"
-            ));
+            );
         }
         let lost_power = self.lost_power.contains(&(broker, *partition));
         let floor = if lost_power { replica.synced } else { replica.log_end_offset };
@@ -91,19 +94,23 @@ impl Check for RecoveryKeepsSynced {
         // A log that is truncated there ends with the last batch that compaction retained.
         let floor = ledger.compaction.history(*partition).map_or(floor, |cleaned| cleaned.removed_run_start(floor));
         if *log_end_offset < floor {
-            return Err(format!(
+            return fail!(
+                Replica(broker, *partition),
                 "{partition}: broker {broker} had records up to {floor}, but recovered up to {log_end_offset}"
-            ));
+            );
         }
         // An unsynced truncation may be undone, and a partial write may have left complete batches.
         let before = replica.end_before_truncation().max(replica.failed_write_end);
         if *log_end_offset > before {
-            return Err(format!("{partition}: broker {broker} wrote up to {before}, but recovered {log_end_offset}"));
+            return fail!(
+                Replica(broker, *partition),
+                "{partition}: broker {broker} wrote up to {before}, but recovered {log_end_offset}"
+            );
         }
         Ok(())
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             // A backup of a running node contains only synced data.
             AnyEvent::Simulator(

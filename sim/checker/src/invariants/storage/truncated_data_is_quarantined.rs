@@ -5,7 +5,7 @@
 //! Batches that are corrupt, deleted or compacted away need not be saved. When a whole log is deleted, an intact copy
 //! on another member of the ISR is enough. Nothing is checked while the partition has no leader.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Batch;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -40,12 +40,7 @@ fn identity(batch: &Batch) -> BatchIdentity {
 impl TruncatedDataIsQuarantined {
     /// Checks a truncation, or a log deletion if `to` is `None`. For a deletion, a copy on any other ISR member is
     /// enough.
-    fn check_removal(
-        &self,
-        ledger: &Ledger,
-        (broker, tp): (BrokerId, TopicPartition),
-        to: Option<Offset>,
-    ) -> Result<(), String> {
+    fn check_removal(&self, ledger: &Ledger, (broker, tp): (BrokerId, TopicPartition), to: Option<Offset>) -> Verdict {
         let Some((state, leader)) = ledger.metadata.image.partition(tp).and_then(|state| Some((state, state.leader?)))
         else {
             return Ok(());
@@ -72,18 +67,19 @@ impl TruncatedDataIsQuarantined {
         let intact = removed.filter(|batch| !is_corrupt(broker, batch) && !is_compacted(batch));
         let mut lost = intact.filter(|batch| committed.contains(&identity(batch)) && !has(batch));
         match lost.find(|batch| !is_quarantined(batch)) {
-            Some(lost) => Err(format!(
+            Some(lost) => fail!(
+                Replica(broker, tp),
                 "{tp}: broker {broker} removes committed offset {}, which leader {leader} is missing, without \
                  quarantining it",
                 lost.base_offset
-            )),
+            ),
             None => Ok(()),
         }
     }
 }
 
 impl Check for TruncatedDataIsQuarantined {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Log(LogEvent::Truncated { partition, to, .. }) => {
                 self.check_removal(ledger, (observed.broker, *partition), Some(*to))
@@ -106,7 +102,7 @@ impl Check for TruncatedDataIsQuarantined {
         }
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         if let AnyEvent::Replica(&ReplicaEvent::Quarantined { partition, from }) = observed.event
             && let Some(replica) = ledger.nodes.replica(broker, partition)

@@ -2,7 +2,7 @@
 //! log, which could otherwise be one whose diverged records a power loss has restored. `promises_are_durable` checks
 //! that a truncation which the log reports as durable is so.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -24,7 +24,7 @@ struct TruncationIsDurable {
 }
 
 impl Check for TruncationIsDurable {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let (broker, tp, action) = match observed.event {
             AnyEvent::Log(&LogEvent::Appended { partition, .. }) => (observed.broker, partition, "appends"),
             AnyEvent::Replica(&ReplicaEvent::FollowerFetched {
@@ -48,7 +48,10 @@ impl Check for TruncationIsDurable {
         };
         match ledger.nodes.replica(broker, tp).and_then(|replica| replica.unsynced_truncation) {
             Some(end) => {
-                Err(format!("{tp}: broker {broker} {action} while a power loss could restore its log up to {end}"))
+                fail!(
+                    Replica(broker, tp),
+                    "{tp}: broker {broker} {action} while a power loss could restore its log up to {end}"
+                )
             }
             None => Ok(()),
         }

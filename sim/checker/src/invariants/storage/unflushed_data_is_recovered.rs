@@ -6,7 +6,7 @@
 //! damaged, and gaps from compaction, count as scanned.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Node;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -38,7 +38,7 @@ fn gap_start(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, befor
 }
 
 impl Check for UnflushedDataIsRecovered {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Log(LogEvent::Opened { partition, log_start_offset, log_end_offset, .. }) = observed.event else {
             return Ok(());
         };
@@ -70,13 +70,14 @@ impl Check for UnflushedDataIsRecovered {
         if at >= end {
             return Ok(());
         }
-        Err(format!(
+        fail!(
+            Replica(broker, *partition),
             "{partition}: broker {broker} crashed with its log durable up to {durable_end}, and opened it up to \
              {log_end_offset} after recovering only {recovered:?}"
-        ))
+        )
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. }) => {
                 let broker = BrokerId(*broker);

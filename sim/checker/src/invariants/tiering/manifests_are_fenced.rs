@@ -1,7 +1,7 @@
 //! Pure. The versions of a manifest form one chain: each follows the one that the store has, and none is of an earlier leader
 //! epoch. An object is written once.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use storage::remote::{MANIFEST_NAME, Manifest, ObjectId};
 
 /// Compares each write to the object store with what it replaces.
@@ -17,30 +17,38 @@ pub const INVARIANT: Invariant = Invariant {
 struct ManifestsAreFenced;
 
 impl Check for ManifestsAreFenced {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Object(event) = observed.event else { return Ok(()) };
         let (Some((tp, name)), Some(contents)) = (ledger.objects.locate(&event.key), &event.contents) else {
             return Ok(());
         };
         if ObjectId::parse(name).is_some_and(|id| ledger.objects.get(tp, id).is_some()) {
-            return Err(format!("{tp}: object {name} is written again"));
+            return fail!(Partition(tp), "{tp}: object {name} is written again");
         }
 
         let Some(old) = ledger.objects.manifest(tp).filter(|_| name == MANIFEST_NAME) else { return Ok(()) };
-        let new = Manifest::decode(contents).map_err(|error| format!("{tp}: the manifest cannot be read: {error}"))?;
+        let new = Manifest::decode(contents)
+            .map_err(|error| failure!(Partition(tp), "{tp}: the manifest cannot be read: {error}"))?;
         if new.leader_epoch < old.leader_epoch {
-            return Err(format!(
+            return fail!(
+                Partition(tp),
                 "{tp}: leader epoch {} replaces the manifest of epoch {}",
-                new.leader_epoch, old.leader_epoch
-            ));
+                new.leader_epoch,
+                old.leader_epoch
+            );
         }
         if new.counter != old.counter + 1 {
-            return Err(format!("{tp}: version {} of the manifest replaces version {}", new.counter, old.counter));
+            return fail!(
+                Partition(tp),
+                "{tp}: version {} of the manifest replaces version {}",
+                new.counter,
+                old.counter
+            );
         }
         Ok(())
     }
 
-    fn check(&mut self, _: &mut Ledger, _: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, _: &mut Ledger, _: &ObservedEvent<'_>) -> Verdict {
         Ok(())
     }
 }

@@ -4,7 +4,7 @@
 //! An unclean election may lose the marker of a transaction that is copied. A log that
 //! was corrupt is not compared, because the ledger may have its flipped bits.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Replica, Visibility};
 use broker_events::TierEvent;
 use collections::SortedSet;
@@ -60,7 +60,7 @@ fn check_object(
 }
 
 impl Check for ObjectsMatchLog {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Tier(TierEvent { partition: tp, tier: Some(tier), .. }) = observed.event else { return Ok(()) };
         let broker = observed.broker;
         let Some(replica) = ledger.nodes.replica(broker, *tp) else { return Ok(()) };
@@ -70,8 +70,9 @@ impl Check for ObjectsMatchLog {
 
         for object in tier.objects_from(tier.log_start_offset()) {
             if self.checked.insert((object.id, tier.manifest().leader_epoch)) {
-                check_object(ledger, *tp, replica, tier, object)
-                    .map_err(|reason| format!("{tp}: broker {broker} serves {}, which {reason}", object.id))?;
+                check_object(ledger, *tp, replica, tier, object).map_err(|reason| {
+                    failure!(Replica(broker, *tp), "{tp}: broker {broker} serves {}, which {reason}", object.id)
+                })?;
             }
         }
         Ok(())

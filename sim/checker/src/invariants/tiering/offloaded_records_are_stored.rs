@@ -6,7 +6,7 @@
 //! - An object leaves the list only below the manifest's own log start offset (KAFKA-15352).
 //! - No replica starts to lead below the end of the manifest, not even after an unclean election.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use protocol::ids::{Offset, TopicPartition};
 use storage::event::LogEvent;
@@ -28,14 +28,14 @@ fn retained_from(ledger: &Ledger, tp: TopicPartition) -> Offset {
     ledger.committed.expired_below(tp).max(ledger.objects.discarded_below(tp))
 }
 
-fn check_partition(ledger: &Ledger, tp: TopicPartition) -> Result<(), String> {
+fn check_partition(ledger: &Ledger, tp: TopicPartition) -> Verdict {
     if !ledger.is_tiered(tp) {
         return Ok(());
     }
     let mut covered_end = retained_from(ledger, tp);
     if let Some(manifest) = ledger.objects.manifest(tp) {
         if let Some(missing) = manifest.referenced().iter().find(|id| ledger.objects.get(tp, **id).is_none()) {
-            return Err(format!("{tp}: the manifest refers to {missing}, which is not in the store"));
+            return fail!(Partition(tp), "{tp}: the manifest refers to {missing}, which is not in the store");
         }
         for object in &manifest.objects {
             if object.id.start_offset <= covered_end {
@@ -46,13 +46,16 @@ fn check_partition(ledger: &Ledger, tp: TopicPartition) -> Result<(), String> {
 
     let offloaded_end = ledger.committed.deleted_below(tp);
     if covered_end < offloaded_end {
-        return Err(format!("{tp}: a log starts at {offloaded_end}, but no listed object has offset {covered_end}"));
+        return fail!(
+            Partition(tp),
+            "{tp}: a log starts at {offloaded_end}, but no listed object has offset {covered_end}"
+        );
     }
     Ok(())
 }
 
 impl Check for OffloadedRecordsAreStored {
-    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn precheck(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Object(event) = observed.event else { return Ok(()) };
         let Some((tp, MANIFEST_NAME)) = ledger.objects.locate(&event.key) else { return Ok(()) };
         let new = event.contents.as_ref().and_then(|contents| Manifest::decode(contents).ok());
@@ -61,12 +64,12 @@ impl Check for OffloadedRecordsAreStored {
         let kept = new.referenced();
         let start = new.log_start_offset;
         match old.objects.iter().find(|object| object.end_offset > start && !kept.contains(&object.id)) {
-            Some(dropped) => Err(format!("{tp}: the manifest drops {}, but starts at {start}", dropped.id)),
+            Some(dropped) => fail!(Partition(tp), "{tp}: the manifest drops {}, but starts at {start}", dropped.id),
             None => Ok(()),
         }
     }
 
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Object(event) => match ledger.objects.locate(&event.key) {
                 Some((tp, _)) => check_partition(ledger, tp),
@@ -83,10 +86,11 @@ impl Check for OffloadedRecordsAreStored {
                     ledger.objects.manifest(*partition).filter(|manifest| manifest.leader_epoch <= *leader_epoch);
                 let end = earlier.filter(|_| ledger.is_tiered(*partition)).map_or(Offset::ZERO, Manifest::end_offset);
                 if *leader_epoch_start_offset < end {
-                    return Err(format!(
+                    return fail!(
+                        Replica(observed.broker, *partition),
                         "{partition}: broker {} leads from offset {leader_epoch_start_offset}, but the manifest ends at {end}",
                         observed.broker
-                    ));
+                    );
                 }
                 Ok(())
             }

@@ -6,7 +6,7 @@
 //!
 //! `background_work_is_done` checks that the followers adopt the local start offset.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::ServedLog;
 use crate::time::{SECOND, SimTime, whole_millis};
 use broker_events::ReplicaEvent;
@@ -105,7 +105,7 @@ impl TiersMeetRetention {
 }
 
 impl Check for TiersMeetRetention {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let ledger = &*ledger;
         let broker = observed.broker;
         match observed.event {
@@ -118,7 +118,8 @@ impl Check for TiersMeetRetention {
                 let partitions = ledger.metadata.image.partitions().map(|(tp, _)| tp);
                 for tp in partitions.filter(|tp| ledger.is_tiered(*tp)) {
                     if let Some(log) = ServedLog::find(ledger, broker, tp) {
-                        self.check_leader(ledger, log).map_err(|reason| format!("{tp}: broker {broker} {reason}"))?;
+                        self.check_leader(ledger, log)
+                            .map_err(|reason| failure!(Replica(broker, tp), "{tp}: broker {broker} {reason}"))?;
                     }
                 }
             }

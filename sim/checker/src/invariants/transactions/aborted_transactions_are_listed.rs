@@ -8,7 +8,7 @@
 //! If an unclean election loses a marker, the transaction ends a second time, perhaps with another result. An object in
 //! tiered storage keeps the first result, so a read of it is not judged for that transaction.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Batch, CommittedLog};
 use broker_events::ReplicaEvent;
 use protocol::{
@@ -25,7 +25,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Replica(ReplicaEvent::ReadCommitted { partition, offsets, aborted, .. }) = observed.event else {
         return Ok(());
     };
@@ -33,7 +33,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     let violation = |reason: String| {
         let broker = observed.broker;
         let served = offset_range(offsets.start, offsets.end.plus(-1));
-        Err(format!("{partition}: broker {broker} serves {served}, {reason}"))
+        fail!(Replica(broker, *partition), "{partition}: broker {broker} serves {served}, {reason}")
     };
     let replica = ledger.nodes.replica(observed.broker, *partition);
     let is_remote = replica.is_some_and(|replica| replica.is_offloaded(offsets.start));

@@ -6,7 +6,7 @@
 //! as removed once any replica has removed it.
 
 use crate::invariants::{
-    AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent,
+    AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict,
     storage::compaction_keeps_latest_value::delete_retention_ms,
 };
 use crate::ledger::Exemption;
@@ -31,7 +31,7 @@ struct CompactionKeepsMarkers {
 }
 
 impl Check for CompactionKeepsMarkers {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let markers = ledger.committed.new_batches.iter().filter(|(_, batch)| batch.marker().is_some());
         self.committed_at.extend(markers.map(|(tp, batch)| ((*tp, batch.base_offset), observed.at)));
         let AnyEvent::Log(LogEvent::Cleaned { partition, batches, .. }) = observed.event else { return Ok(()) };
@@ -44,8 +44,13 @@ impl Check for CompactionKeepsMarkers {
         let deleted = ledger.committed.deleted_below(*partition);
         for cleaned in batches.iter().filter(|cleaned| cleaned.crc.is_none() || !cleaned.removed.is_empty()) {
             let offset = cleaned.base_offset;
-            let violation =
-                |what| Err(format!("{partition}: broker {} removed offset {offset}, {what}", observed.broker));
+            let violation = |what| {
+                fail!(
+                    Replica(observed.broker, *partition),
+                    "{partition}: broker {} removed offset {offset}, {what}",
+                    observed.broker
+                )
+            };
             if offset >= stable {
                 return violation(format!("but the last stable offset is {stable}"));
             }

@@ -5,7 +5,7 @@
 //!
 //! `transaction_coordinator_matches_model` checks that the coordinator never revises a decision.
 
-use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedSet;
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
 use protocol::{api::Plane, ids::ProducerEpoch, messages::WriteTxnMarkersRequest};
@@ -26,7 +26,7 @@ struct DecisionsAreStable {
 }
 
 impl Check for DecisionsAreStable {
-    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Verdict {
         let of_client = ledger.requests.running().filter(|request| request.plane == Plane::Client);
         if let Some(request) = of_client.and_then(|request| request.request::<WriteTxnMarkersRequest>()) {
             for marker in &request.markers {
@@ -45,8 +45,9 @@ impl Check for DecisionsAreStable {
             }
             let producer = batch.producer();
             let offset = batch.base_offset;
-            let violation =
-                |reason| Err(format!("{tp}: the {result} marker of {producer} at offset {offset} {reason}"));
+            let violation = |reason| {
+                fail!(Producer(producer.id), "{tp}: the {result} marker of {producer} at offset {offset} {reason}")
+            };
             if !self.decisions.contains(&(producer, result)) {
                 return violation("was never decided".to_owned());
             }

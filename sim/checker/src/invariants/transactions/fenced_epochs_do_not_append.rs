@@ -5,7 +5,7 @@
 //! because a leader that has forgotten it verifies the epoch with the coordinator, unless that has lost the later epoch
 //! too. A repeated marker that ends nothing may have any epoch.
 
-use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedMap;
 use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
 
@@ -24,7 +24,7 @@ struct FencedEpochsDoNotAppend {
 }
 
 impl Check for FencedEpochsDoNotAppend {
-    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         if let Some(tp) = ledger.losses.newly_lost {
             self.epochs.retain(|(other, _), _| *other != tp);
             for batch in ledger.committed[&tp].log.all() {
@@ -42,11 +42,12 @@ impl Check for FencedEpochsDoNotAppend {
                 && has_effect()
                 && !ledger.exemption_rules().covers_reused_epoch(batch.producer_id)
             {
-                return Err(format!(
+                return fail!(
+                    Replica(observed.broker, *tp),
                     "{tp}: offset {} is from {}, after epoch {highest}",
                     batch.base_offset,
                     batch.producer()
-                ));
+                );
             }
             *highest = batch.producer_epoch.max(*highest);
         }

@@ -6,7 +6,7 @@
 //! written.
 
 use crate::event::{ClientEvent, TransactionName};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
@@ -26,18 +26,19 @@ struct MarkersEndOneTransaction {
 }
 
 impl Check for MarkersEndOneTransaction {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         for (tp, batch) in ledger.committed.new_batches.iter().filter(|(_, batch)| batch.marker().is_none()) {
             if let Some(transaction) = ledger.committed[tp].transactions.of(batch)
                 && transaction.producer() != batch.producer()
             {
                 let first = transaction.first_offset();
                 let earlier = transaction.producer();
-                return Err(format!(
+                return fail!(
+                    Producer(batch.producer_id),
                     "{tp}: offset {} of {} joins the transaction that {earlier} began at {first}",
                     batch.base_offset,
                     batch.producer()
-                ));
+                );
             }
         }
         let AnyEvent::Client(
@@ -55,7 +56,10 @@ impl Check for MarkersEndOneTransaction {
         };
         let Some(transaction) = committed.log.containing(*offset).and_then(|batch| committed.transactions.of(batch))
         else {
-            return Err(format!("{at}: offset {offset} has a record of {name}, but is in no transaction"));
+            return fail!(
+                Producer(clients.producer_of(name)),
+                "{at}: offset {offset} has a record of {name}, but is in no transaction"
+            );
         };
         let first = transaction.first_offset();
         let other = *self.seen.entry((at.by_id(), first)).or_insert(name);
@@ -66,7 +70,10 @@ impl Check for MarkersEndOneTransaction {
         {
             return Ok(());
         }
-        Err(format!("{at}: the transaction from offset {first} has records of {other} and, at {offset}, of {name}"))
+        fail!(
+            Producer(clients.producer_of(name)),
+            "{at}: the transaction from offset {first} has records of {other} and, at {offset}, of {name}"
+        )
     }
 }
 

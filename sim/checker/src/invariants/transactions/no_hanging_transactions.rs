@@ -5,7 +5,7 @@
 //! The check compares committed logs. A leader appends only after the coordinator has committed the partition, and a
 //! coordinator completes a transaction only after all its markers are committed. Deleted topics are exempt.
 
-use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::is_in_progress;
 use protocol::{ids::TopicPartition, transaction::ProducerIdAndEpoch};
 use storage::event::BatchKind;
@@ -19,17 +19,28 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
-fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Verdict {
     for (tp, batch) in ledger.committed.new_batches.iter().filter(|(_, batch)| batch.kind == BatchKind::Transactional) {
-        check_registered(ledger, *tp, batch.producer())
-            .map_err(|reason| format!("{tp}: {} wrote offset {}, {reason}", batch.producer(), batch.base_offset))?;
+        check_registered(ledger, *tp, batch.producer()).map_err(|reason| {
+            failure!(
+                Producer(batch.producer_id),
+                "{tp}: {} wrote offset {}, {reason}",
+                batch.producer(),
+                batch.base_offset
+            )
+        })?;
     }
     for before in ledger.transactions.newly_committed.iter().filter_map(|change| change.before.as_ref()) {
         for (tp, open) in
             ledger.contents().open_transactions().filter(|(_, open)| open.producer().id == before.producer.id)
         {
             check_registered(ledger, tp, open.producer()).map_err(|reason| {
-                format!("{tp}: {} has no marker for offset {}, {reason}", open.producer(), open.first_offset())
+                failure!(
+                    Producer(before.producer.id),
+                    "{tp}: {} has no marker for offset {}, {reason}",
+                    open.producer(),
+                    open.first_offset()
+                )
             })?;
         }
     }

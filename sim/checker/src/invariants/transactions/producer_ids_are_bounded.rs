@@ -5,7 +5,7 @@
 //! Each partition is counted by itself, and those of coordinators are left out. The check runs only if the scenario
 //! sets the limit and no producer can have expired: `producer.id.expiration.ms` is not set, and no clock has jumped.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedSet;
 use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::{BrokerKey, broker_keys};
@@ -20,7 +20,7 @@ pub const INVARIANT: Invariant = Invariant {
 
 const LIMIT: BrokerKey<u64> = broker_keys::GREGOR_PRODUCER_IDS_MAX;
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Log(LogEvent::Appended {
         partition,
         base_offset,
@@ -52,7 +52,12 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
     if known.contains(producer_id) || limit.is_none_or(|limit| (known.len() as u64) < limit) {
         return Ok(());
     }
-    Err(format!("{partition}: leader {} admits producer {producer_id} after {} others", observed.broker, known.len()))
+    fail!(
+        Replica(observed.broker, *partition),
+        "{partition}: leader {} admits producer {producer_id} after {} others",
+        observed.broker,
+        known.len()
+    )
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 //! The check sees only the ids in committed batches and in `__transaction_state`, and not the responses to
 //! InitProducerId.
 
-use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::TransactionTransition;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{ProducerEpoch, ProducerId};
@@ -31,14 +31,18 @@ struct ProducerIdsAreUnique {
 }
 
 impl Check for ProducerIdsAreUnique {
-    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, _observed: &ObservedEvent<'_>) -> Verdict {
         for (partition, batch) in
             ledger.committed.new_batches.iter().filter(|(_, batch)| batch.kind == BatchKind::Plain)
         {
             if self.idempotent.insert(batch.producer_id)
                 && let Some(owner) = self.owners.get(&batch.producer_id)
             {
-                return Err(format!("{partition}: an idempotent producer has id {}, like {owner}", batch.producer_id));
+                return fail!(
+                    Producer(batch.producer_id),
+                    "{partition}: an idempotent producer has id {}, like {owner}",
+                    batch.producer_id
+                );
             }
         }
         ledger.transactions.newly_committed.iter().try_for_each(|transition| self.check_transition(transition))
@@ -46,23 +50,23 @@ impl Check for ProducerIdsAreUnique {
 }
 
 impl ProducerIdsAreUnique {
-    fn check_transition(&mut self, transition: &TransactionTransition) -> Result<(), String> {
+    fn check_transition(&mut self, transition: &TransactionTransition) -> Verdict {
         let TransactionTransition { id, before, after: Some(after) } = transition else { return Ok(()) };
         let producer = after.producer;
         let is_exhausted = after.state == TransactionState::Ongoing && producer.epoch == ProducerEpoch(i16::MAX);
         if producer.id < ProducerId(0) || producer.epoch < ProducerEpoch(0) || is_exhausted {
-            return Err(format!("{id} is {} with {producer}", after.state));
+            return fail!(transaction(id), "{id} is {} with {producer}", after.state);
         }
         if let Some(before) = before.as_ref().filter(|before| before.producer.id == producer.id) {
             return match producer.epoch < before.producer.epoch {
-                true => Err(format!("{id} has {producer} after epoch {}", before.producer.epoch)),
+                true => fail!(transaction(id), "{id} has {producer} after epoch {}", before.producer.epoch),
                 false => Ok(()),
             };
         }
         match self.owners.insert(producer.id, id.clone()) {
-            Some(owner) => Err(format!("{id} gets producer id {}, which {owner} has had", producer.id)),
+            Some(owner) => fail!(transaction(id), "{id} gets producer id {}, which {owner} has had", producer.id),
             None if self.idempotent.contains(&producer.id) => {
-                Err(format!("{id} gets producer id {}, which an idempotent producer has", producer.id))
+                fail!(transaction(id), "{id} gets producer id {}, which an idempotent producer has", producer.id)
             }
             None => Ok(()),
         }

@@ -8,7 +8,7 @@
 //! absent if its last record was compacted away in favour of a record that is lost. The nearest mutant is
 //! `transactions-dropped-on-load`.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use broker_events::TransactionEvent;
 use collections::SortedMap;
@@ -23,7 +23,7 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
-fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     if let AnyEvent::Coordinator(TransactionEvent::Written { records, .. }) = observed.event {
         return records.iter().try_for_each(check_preserved);
     }
@@ -48,20 +48,21 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String
 
         let is_lost = loaded.is_none() && ledger.contents().has_lost_transaction_successor(*partition, id, offset);
         if !(is_lost && ledger.exemptions.grant(Exemption::LossInPartition)) {
-            return Err(format!(
+            return fail!(
+                Replica(observed.broker, *partition),
                 "broker {} loaded {partition} up to {end} and has {loaded:?} for {id}, but {last_written:?} was written",
                 observed.broker
-            ));
+            );
         }
     }
     Ok(())
 }
 
-fn check_preserved(record: &TransactionRecord) -> Result<(), String> {
+fn check_preserved(record: &TransactionRecord) -> Verdict {
     let (key, value) = record.encode();
     match TransactionRecord::decode(&key, value.as_deref()) {
         Ok(decoded) if decoded == *record => Ok(()),
-        decoded => Err(format!("{record:?} was written, but a coordinator would load {decoded:?}")),
+        decoded => fail!(transaction(&record.id), "{record:?} was written, but a coordinator would load {decoded:?}"),
     }
 }
 

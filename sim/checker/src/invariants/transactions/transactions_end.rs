@@ -8,7 +8,7 @@
 //! not finish.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict};
 use crate::ledger::{Exemption, is_in_progress};
 use crate::time::SimTime;
 use collections::SortedMap;
@@ -61,7 +61,7 @@ fn is_blocked_by_corruption(ledger: &Ledger, tp: TopicPartition) -> bool {
 }
 
 impl Check for TransactionsEnd {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let now = observed.at;
         for change in &ledger.transactions.newly_committed {
             match change.after.as_ref().filter(|after| is_in_progress(after)) {
@@ -101,27 +101,29 @@ impl Check for TransactionsEnd {
             !(is_overdue(times) && (is_unknown() || is_lost() || is_blocked()))
         });
         match self.in_progress.iter().find(|(_, times)| is_overdue(times)) {
-            Some((id, (began, timeout))) => Err(format!(
+            Some((id, (began, timeout))) => fail!(
+                transaction(id),
                 "a transaction of {id} has been in progress for {} s, but its timeout is {} ms",
                 (now - *began).as_secs(),
                 timeout.as_millis()
-            )),
+            ),
             None => Ok(()),
         }
     }
 
-    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Result<(), String> {
+    fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Verdict {
         // After a loss, the run does not wait for transactions to end.
         let is_excused = || {
             !ledger.exemption_rules().guarantees_transactions()
                 && ledger.exemptions.grant(Exemption::LostTransactionState)
         };
         match ledger.contents().open_transactions().next().filter(|_| end.drained && !is_excused()) {
-            Some((tp, open)) => Err(format!(
+            Some((tp, open)) => fail!(
+                Producer(open.producer().id),
                 "{tp}: the transaction of {} from offset {} never ended",
                 open.producer(),
                 open.first_offset()
-            )),
+            ),
             None => Ok(()),
         }
     }

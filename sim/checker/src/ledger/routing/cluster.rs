@@ -31,7 +31,7 @@ impl Ledger {
                 self.nodes.fault_began(*id, *kind, impairs);
             }
             ClusterEvent::FaultEnded { id, .. } => self.nodes.fault_ended(*id),
-            ClusterEvent::Started { broker } => self.nodes.node_mut(BrokerId(*broker)).running = true,
+            ClusterEvent::Started { broker } => self.nodes.node_mut(BrokerId(*broker)).started(),
             ClusterEvent::Stopped { broker } => self.nodes.node_mut(BrokerId(*broker)).stopped(),
             ClusterEvent::Crashed { broker, power } => self.crashed(BrokerId(*broker), *power),
             ClusterEvent::DiskReplaced { broker } => {

@@ -13,7 +13,7 @@
 
 use super::super::overdue;
 use crate::{
-    invariants::{AnyEvent, Ledger, ObservedEvent},
+    invariants::{AnyEvent, Ledger, ObservedEvent, Verdict},
     time::{SimTime, whole_millis},
 };
 use broker_events::ReplicaEvent;
@@ -60,7 +60,7 @@ pub(super) struct FollowerLags {
 }
 
 impl FollowerLags {
-    pub fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    pub fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         self.note_election(ledger);
         let broker = observed.broker;
         let Some(tp) = observed.event.replica_partition() else { return Ok(()) };
@@ -116,7 +116,10 @@ impl FollowerLags {
                 let requires_sync = ledger.machines().must_sync(isr) || ledger.machines().may_sync_for_move(broker, tp);
                 for follower in isr.difference(proposed) {
                     leader.check_removal(*follower, requires_sync, now_ms(), lag_max_ms as i64).map_err(|why| {
-                        format!("{tp}: leader {broker} removes follower {follower} from the ISR, although that {why}")
+                        failure!(
+                            Replica(*follower, tp),
+                            "{tp}: leader {broker} removes follower {follower} from the ISR, although that {why}"
+                        )
                     })?;
                 }
             }
@@ -155,7 +158,7 @@ impl FollowerLags {
         latest.is_some_and(|latest| offset < latest.offset)
     }
 
-    pub fn check_deadlines(&mut self, ledger: &Ledger) -> Result<(), String> {
+    pub fn check_deadlines(&mut self, ledger: &Ledger) -> Verdict {
         for (&(broker, tp), leader) in &mut self.leaders {
             let Some(state) = ledger.metadata.image.partition(tp) else { continue };
             if state.leader != Some(broker) || state.leader_epoch != leader.leader_epoch {
@@ -176,7 +179,10 @@ impl FollowerLags {
                     availability.leading_since(broker, tp).max(availability.deciding_since(&[broker], *follower));
                 let lag_max = ledger.configs().broker_value(broker, broker_keys::REPLICA_LAG_TIME_MAX_MS);
                 if let Some(late) = overdue(ledger, behind_since.max(able_since), lag_max * 3 / 2) {
-                    return Err(format!("{tp}: follower {follower} is still in the ISR, and has not caught up {late}"));
+                    return fail!(
+                        Replica(*follower, tp),
+                        "{tp}: follower {follower} is still in the ISR, and has not caught up {late}"
+                    );
                 }
             }
         }

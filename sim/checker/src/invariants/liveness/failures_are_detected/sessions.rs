@@ -6,7 +6,7 @@
 
 use crate::{
     event::{HandlerEvent, RequestId},
-    invariants::{AnyEvent, Ledger, ObservedEvent},
+    invariants::{AnyEvent, Ledger, ObservedEvent, Verdict},
     ledger::ServedRequest,
     time::{SimTime, in_seconds, whole_millis},
 };
@@ -31,7 +31,7 @@ pub(super) struct BrokerSessions {
 }
 
 impl BrokerSessions {
-    pub fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    pub fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let controller = observed.broker;
         match observed.event {
             AnyEvent::Handler(event) => {
@@ -72,13 +72,7 @@ impl BrokerSessions {
         }
     }
 
-    fn check_expiry(
-        &self,
-        ledger: &Ledger,
-        controller: BrokerId,
-        broker: BrokerId,
-        reason: FencingReason,
-    ) -> Result<(), String> {
+    fn check_expiry(&self, ledger: &Ledger, controller: BrokerId, broker: BrokerId, reason: FencingReason) -> Verdict {
         let configs = ledger.configs();
         let is_probed = matches!(reason, FencingReason::ConnectionRefused | FencingReason::ProcessReplaced);
         if is_probed && configs.broker_value(controller, broker_keys::GREGOR_FAST_FAILOVER_ENABLE) {
@@ -91,14 +85,15 @@ impl BrokerSessions {
         let timeout_ms = whole_millis(configs.broker_value(controller, broker_keys::BROKER_SESSION_TIMEOUT_MS));
         // Both readings of the clock are rounded.
         if age_ms + 1 < timeout_ms as i64 {
-            return Err(format!(
+            return fail!(
+                Node(broker),
                 "controller {controller} fences broker {broker} after {age_ms} ms of a session of {timeout_ms} ms"
-            ));
+            );
         }
         Ok(())
     }
 
-    pub fn check_deadlines(&self, ledger: &Ledger) -> Result<(), String> {
+    pub fn check_deadlines(&self, ledger: &Ledger) -> Verdict {
         let Some((controller, _)) = ledger.health.active_controller else { return Ok(()) };
         let timeout = ledger.configs().broker_value(controller, broker_keys::BROKER_SESSION_TIMEOUT_MS);
         let limit = timeout + timeout / 8 + ledger.health.commit_slack();
@@ -107,12 +102,13 @@ impl BrokerSessions {
             let arrived_at = self.arrived_at.get(&(controller, broker)).copied().unwrap_or(SimTime::START);
             let since = arrived_at.max(ledger.availability().deciding_since(&[], broker));
             if ledger.now > since + limit {
-                return Err(format!(
+                return fail!(
+                    Node(broker),
                     "broker {broker} is not fenced, although the undisturbed controller {controller} has had no \
                      heartbeat from it for {:.1} s, where {:.1} s are allowed",
                     in_seconds(ledger.now - since),
                     in_seconds(limit)
-                ));
+                );
             }
         }
         Ok(())

@@ -9,7 +9,7 @@
 use super::{AppendModel, ReplicaId, expect_one_of, state::ProducerView};
 use crate::{
     event::DirectoryImage,
-    invariants::{Ledger, storage::log_files::with_extension},
+    invariants::{Ledger, Verdict, storage::log_files::with_extension},
     ledger::ServedRequest,
     time::SimTime,
 };
@@ -24,7 +24,7 @@ use storage::{
 };
 
 impl AppendModel {
-    pub(super) fn judge_description(&self, ledger: &Ledger, served: &ServedRequest) -> Result<(), String> {
+    pub(super) fn judge_description(&self, ledger: &Ledger, served: &ServedRequest) -> Verdict {
         let Some(response) = served.response::<DescribeProducersRequest>() else { return Ok(()) };
         let image = ledger.metadata.image_of(served.node);
         for topic in &response.topics {
@@ -33,7 +33,7 @@ impl AppendModel {
                 let tp = TopicPartition { topic_id: found.id, partition: PartitionIndex(result.partition_index) };
                 if !is_damaged(ledger, (served.node, tp)) {
                     let verdict = self.judge_producers(ledger, (served.node, tp), &result.active_producers);
-                    verdict.map_err(|what| format!("in {tp} {what}"))?;
+                    verdict.map_err(|what| failure!(Replica(served.node, tp), "in {tp} {what}"))?;
                 }
             }
         }

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     invariants::{
-        Ledger,
+        Ledger, Verdict,
         models::replica_errors::{UNAVAILABLE, must_be_available},
     },
     ledger::{Batch, ServedLog, ServedRequest},
@@ -398,15 +398,16 @@ pub(super) fn judge_response(
     served: &ServedRequest,
     pending: &[PendingBatch],
     refusals: &Refusals,
-) -> Result<(), String> {
+) -> Verdict {
     let Some(response) = served.response::<ProduceRequest>() else { return Ok(()) };
     let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    expect_one_of("number of results", results.clone().count(), &[pending.len()])?;
+    expect_one_of("number of results", results.clone().count(), &[pending.len()])
+        .map_err(|what| failure!(Node(served.node), "{what}"))?;
 
     for (batch, result) in pending.iter().zip(results) {
-        batch
-            .judge(ledger, served, refusals, result)
-            .map_err(|what| format!("{what}, for {:?} in {:?}", batch.header, batch.tp))?;
+        batch.judge(ledger, served, refusals, result).map_err(|what| {
+            failure!(replica_or_node(served.node, batch.tp), "{what}, for {:?} in {:?}", batch.header, batch.tp)
+        })?;
     }
     Ok(())
 }

@@ -24,7 +24,7 @@
 //! rejection. So this is not required after a proposal until the ISR changes, nor for a follower that was proposed in vain.
 
 use crate::{
-    invariants::{AnyEvent, Ledger, ObservedEvent},
+    invariants::{AnyEvent, Ledger, ObservedEvent, Verdict},
     ledger::Replica,
     time::{SECOND, SimTime, in_seconds},
 };
@@ -100,7 +100,7 @@ struct Leader {
 pub(super) struct Leaders(SortedMap<(BrokerId, TopicPartition), Leader>);
 
 impl Leaders {
-    pub fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    pub fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let broker = observed.broker;
         let Some(tp) = observed.event.replica_partition() else { return Ok(()) };
         if let AnyEvent::Replica(ReplicaEvent::BecameLeader {
@@ -133,7 +133,9 @@ impl Leaders {
         if replica.leading != Some(leader.leader_epoch) || ledger.metadata.is_quorum_restored() {
             return Ok(());
         }
-        leader.observe(ledger, replica, observed.event).map_err(|what| format!("{tp}: leader {broker} {what}"))
+        leader
+            .observe(ledger, replica, observed.event)
+            .map_err(|what| failure!(Replica(broker, tp), "{tp}: leader {broker} {what}"))
     }
 }
 

@@ -12,6 +12,7 @@ use super::{
     operation::{GroupOperation, OperationCause},
     settings::Settings,
 };
+use crate::invariants::{Failure, Verdict};
 use crate::{
     event::RequestId,
     invariants::liveness::overdue,
@@ -84,7 +85,7 @@ fn is_modelled(decision: &GroupDecision) -> bool {
     matches!(decision.group_type, GroupType::Classic | GroupType::Consumer)
 }
 
-fn unless_excused(ledger: &Ledger, exemption: Option<Exemption>, verdict: Result<(), String>) -> Result<(), String> {
+fn unless_excused(ledger: &Ledger, exemption: Option<Exemption>, verdict: Verdict) -> Verdict {
     verdict.or_else(|what| {
         if exemption.is_some_and(|exemption| ledger.exemptions.grant(exemption)) { Ok(()) } else { Err(what) }
     })
@@ -97,7 +98,7 @@ impl Coordinator {
         ledger: &Ledger,
         known_topics: &mut KnownTopics,
         ended: EndedOperation<'_>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let Some(shard) = self.shards.get_mut(&ended.partition) else { return Ok(()) };
         if let Some(suspicion) = shard.suspicion.take() {
             return Err(suspicion);
@@ -132,7 +133,7 @@ impl Coordinator {
             return unless_excused(
                 ledger,
                 exemption.or(shard.exemption),
-                Err(format!("{} {what}", actor(ended, cause))),
+                fail!(Replica(ended.node, ended.partition), "{} {what}", actor(ended, cause)),
             );
         }
         Ok(())
@@ -151,12 +152,7 @@ fn actor(ended: EndedOperation<'_>, cause: OperationCause<'_>) -> String {
 
 impl Shard {
     /// Checks that no timer is overdue. One that was started before its clock changed speed is off by the drift.
-    fn check_punctuality(
-        &self,
-        ledger: &Ledger,
-        ended: EndedOperation<'_>,
-        frozen_until: SimTime,
-    ) -> Result<(), String> {
+    fn check_punctuality(&self, ledger: &Ledger, ended: EndedOperation<'_>, frozen_until: SimTime) -> Verdict {
         for (id, live) in &self.live {
             let Some((deadline, timer)) = live.timers.earliest() else { continue };
             let due = MonotonicMillis::max(*deadline, self.timers_retry_at);
@@ -169,11 +165,12 @@ impl Shard {
             let able_since = ledger.health.unhindered_since(ended.node).max(frozen_until);
             if late_ms > slack_ms && ledger.now > able_since + Duration::from_millis(RETRY_MS + slack_ms) {
                 let group = describe_group(&self.group(id), &live.classic);
-                let what = format!(
+                let failure = failure!(
+                    group(id),
                     "the coordinator on node {} is {late_ms} ms late to end {timer}; {id} is {group}",
                     ended.node
                 );
-                unless_excused(ledger, self.exemption_for(id), Err(what))?;
+                unless_excused(ledger, self.exemption_for(id), Err(failure))?;
             }
         }
         Ok(())
@@ -185,7 +182,7 @@ impl Shard {
         ledger: &Ledger,
         ended: EndedOperation<'_>,
         cause: OperationCause<'_>,
-    ) -> Result<(), String> {
+    ) -> Verdict {
         let is_postponed = matches!(cause, OperationCause::Postponement);
         if is_postponed || matches!(cause, OperationCause::Timers) && !ended.is_appended {
             self.timers_retry_at = ended.clock.now.plus(RETRY_MS);
@@ -196,7 +193,11 @@ impl Shard {
             && leads
             && let Some(period) = overdue(ledger, ledger.availability().writable_since(ended.partition), Duration::ZERO)
         {
-            return Err(format!("{} postponed its timers, although it could write {period}", actor(ended, cause)));
+            return fail!(
+                Replica(ended.node, ended.partition),
+                "{} postponed its timers, although it could write {period}",
+                actor(ended, cause)
+            );
         }
         Ok(())
     }
@@ -225,7 +226,7 @@ impl Shard {
         ended: EndedOperation<'_>,
         cause: OperationCause<'_>,
         id: &GroupId,
-    ) -> Result<usize, String> {
+    ) -> Result<usize, Failure> {
         let cause = match cause {
             OperationCause::Request(served) if member_group(served) != Some(id) => OperationCause::Other,
             cause => cause,
@@ -267,7 +268,8 @@ impl Shard {
         }
 
         verdict.map(|()| responses).map_err(|what| {
-            format!(
+            failure!(
+                group(id),
                 "{} {what}; {id} must now be {}",
                 actor(ended, cause),
                 describe_group(&after, &operation.live.classic)

@@ -18,6 +18,7 @@
 //! of service or sets a config, and in the same batch.
 
 use super::transition::{Election, PartitionView, describe, difference, is_same};
+use crate::invariants::Verdict;
 use crate::{invariants::Ledger, ledger::ServedRequest};
 use collections::{SortedMap, SortedSet};
 use metadata::{
@@ -241,13 +242,17 @@ impl CommittedBatch<'_> {
     }
 
     /// Checks that the partitions have followed a record about a broker or a directory.
-    pub fn check_consequences(&self, position: usize, reports: &BrokerReports) -> Result<(), String> {
+    pub fn check_consequences(&self, position: usize, reports: &BrokerReports) -> Verdict {
         let committed = &self.records[position];
         if let Some((tp, due)) = self.due_after_directory(position) {
             let next = self.records.get(position + 1).and_then(|next| next.after.partition(tp));
             if !next.is_some_and(|next| is_same(next, &due)) {
                 let view = self.view(&committed.after, tp);
-                return Err(format!("{view} loses the log of a replica, but does not become {}", describe(&due)));
+                return fail!(
+                    Partition(tp),
+                    "{view} loses the log of a replica, but does not become {}",
+                    describe(&due)
+                );
             }
         }
 
@@ -257,7 +262,11 @@ impl CommittedBatch<'_> {
             if state.isr.contains(&broker) || state.elr.contains(&broker) {
                 let view = self.view(&committed.before, tp);
                 if state.isr.contains(&broker) || !departure.is_trusted_with(view) {
-                    return Err(format!("{view} still relies on broker {broker} after {}", committed.record.name()));
+                    return fail!(
+                        Partition(tp),
+                        "{view} still relies on broker {broker} after {}",
+                        committed.record.name()
+                    );
                 }
             }
         }
@@ -265,7 +274,7 @@ impl CommittedBatch<'_> {
     }
 
     /// Checks that no partition needs another change at the end of the batch.
-    pub fn check_nothing_is_due(&self) -> Result<(), String> {
+    pub fn check_nothing_is_due(&self) -> Verdict {
         let image = &self.ledger.metadata.image;
         let restarted: Vec<BrokerId> = self.records.iter().filter_map(CommittedRecord::restarted_broker).collect();
         // An unclean election that a config or a restore makes possible may wait for the brokers' next reports.
@@ -282,14 +291,14 @@ impl CommittedBatch<'_> {
             let view = self.view(image, tp);
             let mut relied_on = state.isr.iter().chain(state.elr.iter().filter(|member| restarted.contains(member)));
             if let Some(offline) = relied_on.find(|member| !view.is_online(**member)) {
-                return Err(format!("{view} keeps broker {offline}, whose log directory is offline"));
+                return fail!(Partition(tp), "{view} keeps broker {offline}, whose log directory is offline");
             }
 
             let due = view.transition(Election::Automatic).result();
             let is_unclean =
                 due.leader.is_some_and(|leader| !state.isr.contains(&leader) && !state.elr.contains(&leader));
             if due != *state && (is_unclean_election_due || !is_unclean) {
-                return Err(format!("{view} stays as it is, but must become {}", describe(&due)));
+                return fail!(Partition(tp), "{view} stays as it is, but must become {}", describe(&due));
             }
         }
         Ok(())

@@ -3,7 +3,7 @@
 use super::requests::{LeaderState, OpenRequest, PartitionAnswer, PartitionKey, RequestItem, broker_ids};
 use crate::{
     invariants::{
-        Ledger,
+        Ledger, Verdict,
         models::envelopes::{self, UNDECIDED},
     },
     ledger::ServedRequest,
@@ -100,7 +100,7 @@ fn images_during<'a>(ledger: &'a Ledger, request: &OpenRequest) -> Option<Vec<&'
     (request.first_image.0..=last.0).rev().map(|next| ledger.metadata.image_at(MetadataOffset(next))).collect()
 }
 
-pub(super) fn check_answers(ledger: &Ledger, request: &OpenRequest, mut answers: Answers) -> Result<(), String> {
+pub(super) fn check_answers(ledger: &Ledger, request: &OpenRequest, mut answers: Answers) -> Verdict {
     let Some(images) = images_during(ledger, request) else { return Ok(()) };
     for item in &request.items {
         let RequestItem { partition, operation, .. } = item;
@@ -115,14 +115,14 @@ pub(super) fn check_answers(ledger: &Ledger, request: &OpenRequest, mut answers:
             if request.elects_everywhere.is_some() && allowed.iter().any(needs_no_election) {
                 continue;
             }
-            return Err(format!("returned no result for {operation:?} of {partition}"));
+            return fail!(Quorum, "returned no result for {operation:?} of {partition}");
         };
         if allowed.is_empty() {
-            return Err(format!("returned {answer} for {operation:?} of {partition}, without making that change"));
+            return fail!(Quorum, "returned {answer} for {operation:?} of {partition}, without making that change");
         }
         if !allowed.contains(&answer) {
             let allowed = Vec::from_iter(allowed.iter().map(ToString::to_string)).join(", ");
-            return Err(format!("returned {answer} for {operation:?} of {partition}, instead of one of {allowed}"));
+            return fail!(Quorum, "returned {answer} for {operation:?} of {partition}, instead of one of {allowed}");
         }
     }
     Ok(())
@@ -150,7 +150,7 @@ fn allowed_answers(
 type Reassignments = SortedMap<(String, i32), [Vec<BrokerId>; 3]>;
 
 /// Checks that ListPartitionReassignments returns the requested reassignments of one image.
-pub(super) fn check_listing(ledger: &Ledger, served: &ServedRequest, open: &OpenRequest) -> Result<(), String> {
+pub(super) fn check_listing(ledger: &Ledger, served: &ServedRequest, open: &OpenRequest) -> Verdict {
     let Some(request) = envelopes::request::<ListPartitionReassignmentsRequest>(served) else { return Ok(()) };
     let response = envelopes::response::<ListPartitionReassignmentsRequest>(served);
     let response = response.filter(|response| response.error_code == 0);
@@ -167,7 +167,7 @@ pub(super) fn check_listing(ledger: &Ledger, served: &ServedRequest, open: &Open
     if ongoing.contains(&listed) {
         Ok(())
     } else {
-        Err(format!("listed the reassignments {listed:?}, but has had {ongoing:?}"))
+        fail!(Quorum, "listed the reassignments {listed:?}, but has had {ongoing:?}")
     }
 }
 

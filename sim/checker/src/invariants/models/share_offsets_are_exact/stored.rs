@@ -12,6 +12,7 @@
 //! `share_state_matches_log` checks the state with which a coordinator starts.
 
 use super::{group::StateChange, start::StartLookup};
+use crate::invariants::Verdict;
 use crate::{
     ledger::{Ledger, each_offset},
     time::SimTime,
@@ -200,12 +201,13 @@ impl ShareCoordinators {
         states
     }
 
-    pub fn observe(&mut self, ledger: &Ledger, broker: BrokerId, event: &ShareEvent) -> Result<(), String> {
+    pub fn observe(&mut self, ledger: &Ledger, broker: BrokerId, event: &ShareEvent) -> Verdict {
         match event {
             ShareEvent::Leader(key, _, action) => {
                 let followed =
                     self.partitions.entry(key.clone()).or_default().follow_leader(ledger, broker, key, action);
-                followed.map_err(|what| format!("for {} in {} {what}", key.group_id, key.tp))
+                followed
+                    .map_err(|what| failure!(SharePartition(key.clone()), "for {} in {} {what}", key.group_id, key.tp))
             }
             ShareEvent::Loaded { partition, stored, .. } => {
                 let coordinator = (broker, *partition);
@@ -224,7 +226,7 @@ impl ShareCoordinators {
         }
     }
 
-    fn apply(&mut self, ledger: &Ledger, coordinator: Coordinator, record: &ShareStateRecord) -> Result<(), String> {
+    fn apply(&mut self, ledger: &Ledger, coordinator: Coordinator, record: &ShareStateRecord) -> Verdict {
         let SharePartitionKey { group_id, tp } = &record.key;
         let history = self.partitions.entry(record.key.clone()).or_default();
         let old = history.current(coordinator).cloned();
@@ -245,7 +247,10 @@ impl ShareCoordinators {
             (None, None) => true,
         };
         if !is_explained {
-            return Err(format!("changes the stored state of {group_id} in {tp} unasked, from {old:?} to {new:?}"));
+            return fail!(
+                SharePartition(record.key.clone()),
+                "changes the stored state of {group_id} in {tp} unasked, from {old:?} to {new:?}"
+            );
         }
         Ok(())
     }

@@ -7,7 +7,7 @@
 use super::rules;
 use crate::{
     event::ClusterEvent,
-    invariants::{AnyEvent, Ledger, ObservedEvent},
+    invariants::{AnyEvent, Ledger, ObservedEvent, Verdict},
     ledger::ClockError,
     time::SimTime,
 };
@@ -103,7 +103,7 @@ pub(super) struct Shards {
 
 impl Shards {
     /// Follows everything but the records.
-    pub fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Result<(), String> {
+    pub fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let node = observed.broker;
         match observed.event {
             AnyEvent::Coordinator(TransactionEvent::Loaded { partition: tp, leader_epoch, end, stored }) => {
@@ -111,10 +111,11 @@ impl Shards {
                     && replica.leading == Some(*leader_epoch)
                     && *end < replica.log_end_offset
                 {
-                    return Err(format!(
+                    return fail!(
+                        Replica(node, *tp),
                         "node {node} loads {tp} up to {end}, but it ends at {}",
                         replica.log_end_offset
-                    ));
+                    );
                 }
                 let position = LogPosition { node, tp: *tp, end: *end };
                 self.loaded.insert((node, *tp), Shard::load(ledger, position, *leader_epoch, stored));
@@ -202,12 +203,12 @@ impl Shards {
     ///
     /// # Errors
     /// If the id has moved to another partition, or if its timer should have fired before.
-    pub fn apply(&mut self, ledger: &Ledger, position: LogPosition, record: &TransactionRecord) -> Result<(), String> {
+    pub fn apply(&mut self, ledger: &Ledger, position: LogPosition, record: &TransactionRecord) -> Verdict {
         let LogPosition { node, tp, end } = position;
         let TransactionRecord { id, metadata } = record.clone();
         let home = *self.homes.entry((tp.topic_id, id.clone())).or_insert(tp);
         if home != tp {
-            return Err(format!("{id} was stored in {home}, but has a record in {tp}"));
+            return fail!(transaction(&id), "{id} was stored in {home}, but has a record in {tp}");
         }
 
         let shard = self.loaded.get_mut(&(node, tp)).expect("the broker serves the id");
@@ -215,10 +216,11 @@ impl Shards {
         if let Some(Version { metadata: Some(before), due_ms: Some(due_ms), .. }) = shard.latest(&id) {
             let late_ms = monotonic_ms(ledger, node) - due_ms;
             if late_ms > TIMER_DELAY_MS_MAX && can_run_timers(ledger, node, tp, shard.leader_epoch) {
-                return Err(format!(
+                return fail!(
+                    transaction(&id),
                     "node {node} has left {id} {} for {late_ms} ms after its timer was due",
                     before.state
-                ));
+                );
             }
             // The timeout counts from the start of the transaction.
             if before.state == Ongoing && metadata.as_ref().is_some_and(|after| after.state == Ongoing) {

@@ -5,7 +5,7 @@
 
 use super::config_span;
 use crate::event::Exchange;
-use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
+use crate::invariants::{AnyEvent, Failure, Ledger, ObservedEvent};
 use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
@@ -32,7 +32,7 @@ pub(super) struct CoordinatorCauses {
 
 impl CoordinatorCauses {
     /// Describes what an event changes without a cause.
-    pub(super) fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Option<String> {
+    pub(super) fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) -> Option<Failure> {
         match observed.event {
             AnyEvent::Exchange(exchange) if exchange.is(&[api::CONSUMER_GROUP_HEARTBEAT]) => {
                 self.released(ledger, observed.broker, exchange)
@@ -64,7 +64,7 @@ impl CoordinatorCauses {
         ledger: &Ledger,
         (broker, log, end): (BrokerId, TopicPartition, Offset),
         record: &Record,
-    ) -> Option<String> {
+    ) -> Option<Failure> {
         let Record::Offset { group, topic, partition, value } = record else { return None };
         if let Some(value) = value {
             self.timestamp.get_or_insert((value.committed_at, ledger.now));
@@ -81,11 +81,11 @@ impl CoordinatorCauses {
         let is_uncaused = !ledger.metadata.is_of_deleted_topic(last)
             && !ledger.metadata.is_quorum_restored()
             && self.is_early(ledger, last.committed_at, period_ms);
-        is_uncaused.then(|| format!("the offset of {group} for {topic}-{partition} expires"))
+        is_uncaused.then(|| failure!(group(group), "the offset of {group} for {topic}-{partition} expires"))
     }
 
     /// Records what a heartbeat reports as owned. At its response, describes such a partition that the member has lost.
-    fn released(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Option<String> {
+    fn released(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Option<Failure> {
         let reported = self.owned.remove(&client);
         let group = exchange.subject().group?;
         let id = exchange.member()?;
@@ -114,7 +114,7 @@ impl CoordinatorCauses {
         if ledger.availability().leading_since(exchange.broker, offsets_partition) >= exchange.sent_at {
             return None;
         }
-        Some(format!("{group} releases {tp} while {id} owns it"))
+        Some(failure!(group(group), "{group} releases {tp} while {id} owns it"))
     }
 }
 
