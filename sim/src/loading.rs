@@ -28,9 +28,11 @@ pub fn check(scenario: &Scenario) -> Result<(), InvalidValue> {
 fn check_coverage_points(scenario: &Scenario) -> Result<(), InvalidValue> {
     for (index, step) in scenario.timeline.iter().enumerate() {
         for (key, condition) in step.conditions() {
-            let Some(AwaitedPoint::Named(name)) = condition.measure.point() else { continue };
-            let at_step = |message: String| InvalidValue::at(&[key], message).within(index).within("timeline");
-            check_name("coverage point", name).map_err(at_step)?;
+            for measure in condition.measures() {
+                let Some(AwaitedPoint::Named(name)) = measure.point() else { continue };
+                let at_step = |message: String| InvalidValue::at(&[key], message).within(index).within("timeline");
+                check_name("coverage point", name).map_err(at_step)?;
+            }
         }
     }
     Ok(())
@@ -86,7 +88,7 @@ pub fn read_text(path: &Path) -> Result<String, String> {
 }
 
 /// Returns the path that leads from one absolute path to another.
-pub(crate) fn between(from: &Path, to: &Path) -> PathBuf {
+pub fn between(from: &Path, to: &Path) -> PathBuf {
     let shared = from.components().zip(to.components()).take_while(|(one, other)| one == other).count();
     from.components().skip(shared).map(|_| Component::ParentDir).chain(to.components().skip(shared)).collect()
 }

@@ -1,9 +1,9 @@
 //! The recording of one run: its events in order. Every run records the rare events from which the event log is
-//! generated. A full recording, which is stored as `timeline.jsonl` and drawn by the HTML report, also has the routine
-//! events, the messages and the log lines.
+//! generated. [`RecordingOptions`] adds the changes of the state, the history of the records, a summary of the traffic,
+//! and for a part of the run its *detail*: the routine events, the messages and the debug log.
 //!
 //! Recording does not change a run: this module draws no random numbers, never waits and emits no events. A run has the
-//! same trace hash with either kind of recording.
+//! same trace hash with any options.
 
 pub mod capture;
 pub mod causes;
@@ -17,8 +17,10 @@ pub mod messages;
 pub mod names;
 pub mod prominence;
 pub mod rebalances;
+pub mod records;
 pub mod rejections;
 pub mod shares;
+pub mod state_tracker;
 pub mod states;
 pub mod static_members;
 
@@ -27,28 +29,28 @@ use crate::{
         ClusterEvent, GroupMember, Impairment, MemberAction, MemberEvent, PartitionName,
         observed::{AnyEvent, ObservedEvent},
     },
+    invariants::Violation,
     ledger::Ledger,
     time::SimTime,
 };
-use broker::event::ReplicaEvent;
+use broker::event::{ReplicaEvent, TransactionEvent as CoordinatorEvent};
 use capture::{Capture, Packet};
-use cluster_state::{StateChange, StateTable, StateTracker};
+use cluster_state::StateChange;
 use collections::{SortedMap, SortedSet};
 use former_members::FormerMembers;
 use groups::decision::{Decision, RebalanceReason};
-use metadata::{event::ControllerEvent, record::Record};
+use metadata::event::ControllerEvent;
 use names::HostNames;
 use prominence::Prominence;
 use protocol::ids::{Offset, TopicId, TopicPartition};
+use records::RecordEvent;
 use runtime::{
     observe::NodeId,
     simulation::net,
     sync::{Lock, LockGuard, LockRank},
 };
-use scenario::Scenario;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
-use storage::event::LogEvent;
+use std::{ops::Range, sync::Arc, time::Duration};
 
 /// The node id of entries that belong to neither a node nor a client: faults, operations and the verdict.
 pub const SIMULATOR: i32 = 0;
@@ -114,30 +116,6 @@ pub enum RecordedEvent {
         /// The new state of the process.
         state: ProcessState,
     },
-    /// The controller committed a partition's leader and ISR.
-    Committed {
-        /// The partition, as `topic-index`.
-        partition: String,
-        /// The leader, or `None` if the partition has no leader.
-        leader: Option<i32>,
-        /// The leader epoch that the partition has after the change.
-        leader_epoch: i32,
-        /// The in-sync replicas.
-        isr: Vec<i32>,
-    },
-    /// A replica reported its high watermark and log end offset.
-    HighWatermark {
-        /// The partition, as `topic-index`.
-        partition: String,
-        /// The epoch in which the replica leads or follows.
-        leader_epoch: i32,
-        /// Whether the replica is the leader rather than a follower.
-        leading: bool,
-        /// The replica's high watermark.
-        high_watermark: i64,
-        /// The offset after the last record in the log.
-        log_end_offset: i64,
-    },
     /// Any other event, described in text.
     Observed {
         /// The name of the event type.
@@ -156,14 +134,19 @@ pub enum RecordedEvent {
         /// When the event log shows the event.
         #[serde(default, skip_serializing_if = "Prominence::is_routine")]
         prominence: Prominence,
-        /// The end of the replica's log after an append or a truncation.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        log_end_offset: Option<i64>,
+        /// The transactional ids whose state a coordinator writes.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        transactional_ids: Vec<String>,
     },
     /// A part of the cluster's state changed.
     State {
         /// Its new version.
         change: StateChange,
+    },
+    /// A client did something with a record.
+    Record {
+        /// What it did.
+        record: RecordEvent,
     },
     /// A node wrote a log line.
     Log {
@@ -185,10 +168,53 @@ pub enum RecordedEvent {
         invariant: String,
         /// A description of the violation.
         message: String,
+        /// What it is about.
+        subject: Box<FailureSubject>,
     },
 }
 
+/// What a violation or a failed assertion is about, by the names in the recording. The default is the whole cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct FailureSubject {
+    /// The subject in words, such as `broker 2's replica of orders-0`. It is empty for an assertion.
+    pub text: String,
+    /// The broker.
+    pub node: Option<i32>,
+    /// The partitions, as `topic-index`.
+    pub partitions: Vec<String>,
+    /// The ids of the groups.
+    pub groups: Vec<String>,
+    /// The transactional id.
+    pub transactional_id: Option<String>,
+}
+
+/// Returns the start of the timeline, or that of the run if it has ended in its setup.
+pub fn timeline_start(entries: &[RecordingEntry]) -> SimTime {
+    let is_start = |entry: &&RecordingEntry| entry.what == RecordedEvent::Phase { phase: RunPhase::Timeline };
+    entries.iter().find(is_start).map_or(SimTime::START, |entry| entry.at)
+}
+
+/// Returns the names of the partitions in the recorded state, without those of internal topics that stay empty.
+pub fn used_partitions(entries: &[RecordingEntry]) -> SortedSet<String> {
+    let used = entries.iter().filter_map(|entry| match &entry.what {
+        RecordedEvent::State { change: StateChange::Partition(label, _) } => (!label.is_internal()).then_some(label),
+        RecordedEvent::State { change: StateChange::ReplicaOffsets(label, _, Some(1..), _) } => Some(label),
+        _ => None,
+    });
+    SortedSet::from_iter(used).iter().map(ToString::to_string).collect()
+}
+
 impl RecordedEvent {
+    /// Returns whether it belongs to the detail, whose size follows the traffic.
+    pub fn is_detail(&self) -> bool {
+        match self {
+            Self::Message { .. } => true,
+            Self::Observed { prominence, .. } => prominence.is_routine(),
+            Self::Log { level, .. } => level == "debug",
+            _ => false,
+        }
+    }
+
     /// Creates an event that the event log shows.
     fn notable(event: &str, partition: Option<String>, description: String) -> Self {
         let event = event.to_owned();
@@ -200,7 +226,7 @@ impl RecordedEvent {
             description,
             as_controller: false,
             prominence,
-            log_end_offset: None,
+            transactional_ids: Vec::new(),
         }
     }
 }
@@ -260,34 +286,47 @@ impl RunPhase {
     }
 }
 
+/// What a recording has besides the events of the event log.
+#[derive(Clone, Debug, Default)]
+pub struct RecordingOptions {
+    /// Whether it has the changes of the state, and the history of the records.
+    pub has_state: bool,
+    /// The length of the intervals in which it counts the messages. With one, it also has the log from `info` on.
+    pub traffic_interval: Option<Duration>,
+    /// The times for which it has the detail. That needs a `traffic_interval`.
+    pub detail: Range<SimTime>,
+}
+
 /// A shared handle to a recording in progress. It outlives a run that panics.
 #[derive(Clone)]
 pub struct Recorder {
     recording: Arc<Lock<Recording>>,
-    is_full: bool,
+    /// What it records.
+    pub options: RecordingOptions,
 }
 
 impl Default for Recorder {
     fn default() -> Self {
-        Self::new(HostNames::default(), false)
+        Self::new(HostNames::default(), RecordingOptions::default())
     }
 }
 
 impl Recorder {
-    /// Starts an empty recording. Unless it `is_full`, it gets only what the event log needs.
-    pub fn new(hosts: HostNames, is_full: bool) -> Self {
-        let recording = Recording { hosts, ..Recording::default() };
-        Self { recording: Arc::new(Lock::new(LockRank::Innermost, recording)), is_full }
-    }
-
-    /// Returns whether the recording also gets routine events, messages and log lines.
-    pub fn is_full(&self) -> bool {
-        self.is_full
+    /// Starts an empty recording.
+    pub fn new(hosts: HostNames, options: RecordingOptions) -> Self {
+        let messages =
+            messages::MessageTracker::new(options.traffic_interval.unwrap_or_default(), options.detail.clone());
+        let recording = Recording { hosts, messages, ..Recording::default() };
+        Self { recording: Arc::new(Lock::new(LockRank::Innermost, recording)), options }
     }
 
     /// Returns whether an event may add an entry. Most events cost only this test.
-    pub fn wants(&self, event: AnyEvent<'_>) -> bool {
-        self.is_full || !Prominence::of(event).is_routine()
+    pub fn wants(&self, observed: &ObservedEvent<'_>) -> bool {
+        // The event log ends with the last states of a transaction that a violation is about.
+        let is_transaction_state = matches!(observed.event, AnyEvent::Coordinator(CoordinatorEvent::Written { .. }));
+        !Prominence::of(observed.event).is_routine()
+            || self.options.detail.contains(&observed.at)
+            || (self.options.has_state && is_transaction_state)
     }
 
     /// Locks the recording.
@@ -307,15 +346,12 @@ fn is_unused(tp: TopicPartition, ledger: &Ledger) -> bool {
 pub struct Recording {
     /// The entries, in order.
     pub entries: Vec<RecordingEntry>,
-    /// The state that the violation concerns, at its moment. It is empty without a violation, or without `state`.
-    pub violation_state: Vec<StateTable>,
-    /// The state of the cluster, which only a full recording follows.
-    state: Option<StateTracker>,
     /// What is kept for a trace, if one is asked for.
     pub capture: Capture,
     /// The rebalances of the groups.
     pub rebalances: rebalances::RecordedRebalances,
-    messages: messages::MessageTracker,
+    /// The messages on the network.
+    pub messages: messages::MessageTracker,
     /// The node or client id of each runtime node.
     ids: SortedMap<NodeId, i32>,
     /// The names of all topics, including deleted ones.
@@ -369,47 +405,13 @@ impl Recording {
     /// Records the failure of the run, unless a violation is already recorded.
     pub fn record_failure(&mut self, at: SimTime, invariant: &str, message: &str) {
         if !self.entries.iter().any(|entry| matches!(entry.what, RecordedEvent::Violation { .. })) {
-            self.violation_state = self.state.iter().flat_map(|state| state.tables_about(message, None)).collect();
-            self.record_violation(at, invariant, message);
+            let subject = Box::default();
+            self.add(
+                at,
+                SIMULATOR,
+                RecordedEvent::Violation { invariant: invariant.into(), message: message.into(), subject },
+            );
         }
-    }
-
-    /// Makes the recording of a run of this scenario follow the state of the cluster. It must be a full one.
-    pub fn track_state(&mut self, scenario: &Scenario) {
-        self.state = Some(StateTracker::new(scenario));
-    }
-
-    /// Records how an event has changed the state. `violation` is the message of the violation that it has caused.
-    pub fn record_state(&mut self, observed: &ObservedEvent<'_>, ledger: &Ledger, violation: Option<&str>) {
-        let Some(state) = &mut self.state else { return };
-        state.observe(observed, ledger, &mut self.entries);
-        if let Some(message) = violation {
-            self.violation_state = state.tables_about(message, Some((observed.event, ledger)));
-        }
-    }
-
-    /// Removes and returns the entries, except the routine ones about partitions of internal topics that stayed empty,
-    /// and that no violation concerns.
-    pub fn take_entries(&mut self) -> Vec<RecordingEntry> {
-        let mut entries = std::mem::take(&mut self.entries);
-        let written = entries.iter().filter_map(|entry| match &entry.what {
-            RecordedEvent::HighWatermark { partition, log_end_offset: 1.., .. } => Some(partition.clone()),
-            _ => None,
-        });
-        let violated = self.violation_state.iter().filter_map(|table| table.id.internal_partition());
-        let written: SortedSet<String> = written.chain(violated.map(str::to_owned)).collect();
-        entries.retain(|entry| match &entry.what {
-            RecordedEvent::Committed { partition, .. }
-            | RecordedEvent::HighWatermark { partition, .. }
-            | RecordedEvent::Observed { partition: Some(partition), prominence: Prominence::Routine, .. } => {
-                !partition.starts_with("__") || written.contains(partition)
-            }
-            RecordedEvent::State { change: StateChange::Heading { table, .. } | StateChange::Row { table, .. } } => {
-                table.internal_partition().is_none_or(|partition| written.contains(partition))
-            }
-            _ => true,
-        });
-        entries
     }
 
     fn add(&mut self, at: SimTime, node: i32, what: RecordedEvent) {
@@ -444,7 +446,7 @@ impl Recording {
                 description: format!("owns {} in group {}", event_text::partition_list(owned), member.group),
                 as_controller: false,
                 prominence: Prominence::Notable,
-                log_end_offset: None,
+                transactional_ids: Vec::new(),
             };
             self.entries.push(RecordingEntry { at, node: *host, what });
         }
@@ -477,8 +479,21 @@ impl Recording {
     }
 
     /// Records an invariant violation.
-    pub fn record_violation(&mut self, at: SimTime, invariant: &str, message: &str) {
-        self.add(at, SIMULATOR, RecordedEvent::Violation { invariant: invariant.into(), message: message.into() });
+    pub fn record_violation(&mut self, violation: &Violation, ledger: &Ledger) {
+        let Violation { invariant, message, subject, at, .. } = violation;
+        let subject = FailureSubject {
+            text: subject.text(ledger),
+            node: subject.broker().map(|id| id.0),
+            partitions: Vec::from_iter(subject.partition().map(|tp| self.name(tp, ledger))),
+            groups: Vec::from_iter(subject.group().map(str::to_owned)),
+            transactional_id: subject.transactional_id().map(str::to_owned),
+        };
+        let what = RecordedEvent::Violation {
+            invariant: (*invariant).into(),
+            message: message.clone(),
+            subject: subject.into(),
+        };
+        self.add(*at, SIMULATOR, what);
     }
 
     /// Names the clients in the message of a violation, in which the checker has only their member ids.
@@ -486,8 +501,8 @@ impl Recording {
         *message = self.former_members.with_names(message);
     }
 
-    /// Records an event of a node. `applied` is whether the ledger has applied it.
-    pub fn observe(&mut self, node: NodeId, observed: &ObservedEvent<'_>, ledger: &Ledger, applied: bool) {
+    /// Records an event of a node.
+    pub fn observe(&mut self, node: NodeId, observed: &ObservedEvent<'_>, ledger: &Ledger) {
         let at = observed.at;
         let node = self.id_of(node);
         if let AnyEvent::Replica(ReplicaEvent::GroupDecided { decision, .. }) = observed.event {
@@ -505,27 +520,7 @@ impl Recording {
             | AnyEvent::Replica(ReplicaEvent::MetadataApplied { .. }) => {}
             // A late write to the object store belongs to no node.
             AnyEvent::Inspection(_) | AnyEvent::Object(_) => {}
-            AnyEvent::Replica(ReplicaEvent::HighWatermark {
-                partition,
-                leader_epoch,
-                leading,
-                high_watermark,
-                log_end_offset,
-                ..
-            }) => {
-                let what = RecordedEvent::HighWatermark {
-                    partition: self.name(*partition, ledger),
-                    leader_epoch: leader_epoch.0,
-                    leading: *leading,
-                    high_watermark: high_watermark.0,
-                    log_end_offset: log_end_offset.0,
-                };
-                self.add(at, node, what);
-            }
             _ => self.add_described(node, observed, ledger),
-        }
-        if let Some((_, record, _)) = ledger.metadata.new_record.as_ref().filter(|_| applied) {
-            self.record(at, record, ledger);
         }
     }
 
@@ -546,10 +541,11 @@ impl Recording {
             (None, AnyEvent::ShareClient(event)) => event.action.partition().map(|tp| tp.to_string()),
             (None, _) => None,
         };
-        let log_end_offset = match event {
-            AnyEvent::Log(LogEvent::Appended { last_offset, .. }) => Some(last_offset.0 + 1),
-            AnyEvent::Log(LogEvent::Truncated { to, .. }) => Some(to.0),
-            _ => None,
+        let transactional_ids = match event {
+            AnyEvent::Coordinator(CoordinatorEvent::Written { records, .. }) => {
+                records.iter().map(|record| record.id.to_string()).collect()
+            }
+            _ => Vec::new(),
         };
         let description = match event {
             AnyEvent::Member(event) => self.follow_member(observed.at, node, event).unwrap_or(text.what),
@@ -566,8 +562,15 @@ impl Recording {
         }
         let as_controller = matches!(event, AnyEvent::Controller(_));
         let event = text.event.to_owned();
-        let what =
-            RecordedEvent::Observed { event, partition, group, description, as_controller, prominence, log_end_offset };
+        let what = RecordedEvent::Observed {
+            event,
+            partition,
+            group,
+            description,
+            as_controller,
+            prominence,
+            transactional_ids,
+        };
         self.add(observed.at, node, what);
     }
 
@@ -686,24 +689,6 @@ impl Recording {
         }
     }
 
-    /// Records a newly committed metadata record, if it changes a partition.
-    fn record(&mut self, at: SimTime, record: &Record, ledger: &Ledger) {
-        let (Record::Partition { topic_id, partition, .. } | Record::PartitionChange { topic_id, partition, .. }) =
-            record
-        else {
-            return;
-        };
-        let partition = TopicPartition { topic_id: *topic_id, partition: *partition };
-        let Some(state) = ledger.metadata.image.partition(partition) else { return };
-        let what = RecordedEvent::Committed {
-            partition: self.name(partition, ledger),
-            leader: state.leader.map(|leader| leader.0),
-            leader_epoch: state.leader_epoch.0,
-            isr: state.isr.iter().map(|id| id.0).collect(),
-        };
-        self.add(at, SIMULATOR, what);
-    }
-
     /// Records a network event.
     pub fn network(&mut self, at: SimTime, event: &net::NetworkEvent) {
         let direction =
@@ -757,7 +742,7 @@ mod tests {
         let line = RecordedEvent::Log { level: "warn".into(), target: "broker".into(), message: "disk is full".into() };
         recording.log(SimTime::from_nanos(15), NodeId(7), line.clone());
         recording.log(SimTime::from_nanos(16), NodeId(8), line);
-        recording.record_violation(SimTime::from_nanos(17), "settles", "no leader");
+        recording.record_failure(SimTime::from_nanos(17), "settles", "no leader");
         recording.record_failure(SimTime::from_nanos(18), "settles", "no leader");
         assert_eq!(recording.entries.iter().map(|entry| entry.node).collect::<Vec<_>>(), [101, SIMULATOR, SIMULATOR]);
     }

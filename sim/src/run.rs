@@ -6,12 +6,10 @@
 use crate::{
     clock,
     event::{Budget, ClusterEvent},
-    event_log::format_event_log,
     invariants::RunEnd,
-    recording::capture::CaptureOptions,
     recording::{
-        Recorder,
-        filter::RunFilter,
+        RecordedEvent, Recorder, RecordingOptions,
+        capture::CaptureOptions,
         logs,
         names::HostNames,
         states::{ReachedState, StateRecorder},
@@ -26,7 +24,7 @@ use runtime::{
     observe,
     simulation::{self, now_ns},
 };
-use scenario::{Scenario, schedule::Schedule};
+use scenario::{Scenario, assertion::AssertionResult, schedule::Schedule};
 use std::{
     ops::Range,
     sync::{Arc, OnceLock},
@@ -36,8 +34,8 @@ use std::{
 mod checked;
 mod disk_space;
 mod ending;
+mod evidence;
 mod external;
-mod findings;
 mod first_violation;
 #[cfg(test)]
 mod history_edits;
@@ -52,21 +50,27 @@ mod retries;
 mod share_ending;
 mod situations;
 mod timeline;
-mod trends;
+pub mod trends;
 mod verdict;
 
 pub use checked::{CheckedScope, describe_checks};
+pub use ending::OfflinePartition;
+pub use evidence::{MissedScope, RunCauses};
 pub use external::{ServiceHarness, ServiceResult};
 use first_violation::FirstViolation;
 pub use marks::MISSED_MARK;
-pub(crate) use result::guarantee_note;
-pub use result::{Finding, RecordTimes, RunOutcome};
+pub use result::{Finding, RecordTimes, RunOutcome, guarantee_note};
 pub use scenario::{FailureKind, RunFailure};
 
 /// How long the cluster may take to start, and then the groups to form, in addition to the scenario's timeouts.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// A run is stuck if its thread polls no task for this long in real time.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Returns the length of the intervals in which a recording counts the messages.
+pub fn traffic_interval(scenario: &Scenario) -> Duration {
+    (scenario.duration.0 / 300).max(Duration::from_millis(50))
+}
 
 /// The options of a run other than its scenario and seed.
 #[derive(Clone, Default)]
@@ -75,10 +79,13 @@ pub struct RunOptions {
     pub mutant: Option<String>,
     /// The range of event numbers to keep as `Debug` text, with which a test of determinism finds where two runs differ.
     pub keep: Option<Range<u64>>,
-    /// What to keep for [`crate::trace::lines`].
+    /// What to keep for a trace.
     pub capture: CaptureOptions,
-    /// Whether to make a full recording, which the HTML report needs. Otherwise it has only what the event log needs.
+    /// Whether the recording has the state, the history and a summary of the traffic, which a run directory needs.
+    /// Otherwise it has only what the event log and the scenario's commands need.
     pub record: bool,
+    /// With `record`, the times for which the recording also has every event, message and line of the debug log.
+    pub detail: Range<SimTime>,
     /// The determinism leak to inject: see [`simulation::canaries`].
     pub canary: Option<String>,
     /// Whether to skip all invariants, in a run of which only the outcomes matter.
@@ -97,25 +104,30 @@ pub struct RunOptions {
 
 /// Runs a scenario with a seed, on a dedicated thread. With `compare_outages`, the verdict can take further runs.
 pub fn run(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
+    run_with_causes(scenario, seed, options).0
+}
+
+/// Like [`run`], and also returns what can explain the outcomes, unless the run has panicked or a service has its own
+/// explanation.
+pub fn run_with_causes(scenario: &Scenario, seed: u64, options: RunOptions) -> (RunOutcome, Option<Box<RunCauses>>) {
     let mutant = options.mutant.clone();
-    let mut outcome = run_once(scenario, seed, options);
+    let (mut outcome, causes) = run_once(scenario, seed, options);
     if scenario.compare_outages && outcome.failure.is_none() {
         outcome.failure = outage_comparison::check(scenario, seed, mutant, &outcome);
     }
     if outcome.failure.is_none() {
         outcome.failure = marks::check(scenario, seed, &outcome);
     }
-    if outcome.failure.is_some() {
-        outcome.event_log = format_event_log(&outcome.recorded, &HostNames::of(scenario), &RunFilter::default());
-    }
-    outcome
+    (outcome, causes)
 }
 
-fn run_once(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
-    let recorder = Recorder::new(HostNames::of(scenario), options.record);
-    if options.record {
-        recorder.lock().track_state(scenario);
-    }
+fn run_once(scenario: &Scenario, seed: u64, options: RunOptions) -> (RunOutcome, Option<Box<RunCauses>>) {
+    let recording = RecordingOptions {
+        has_state: options.record || scenario.has_check_command(),
+        traffic_interval: options.record.then(|| traffic_interval(scenario)),
+        detail: options.detail.clone(),
+    };
+    let recorder = Recorder::new(HostNames::of(scenario), recording);
     recorder.lock().capture.options = options.capture;
     let canary = options.canary.as_deref().and_then(simulation::canaries::find);
     let sim_options = simulation::SimOptions {
@@ -145,9 +157,9 @@ fn run_once(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
     });
     let began_at = began_at.get().copied().unwrap_or(SimTime::START);
     let ended_at = SimTime::from_nanos(run.virtual_ns);
-    let mut outcome = run.result.unwrap_or_else(|failure| RunOutcome {
-        failure: Some(first_violation.before(runtime_failure(&failure, ended_at.saturating_since(began_at)))),
-        ..RunOutcome::default()
+    let (mut outcome, causes) = run.result.unwrap_or_else(|failure| {
+        let failure = first_violation.before(runtime_failure(&failure, ended_at.saturating_since(began_at)));
+        (RunOutcome { failure: Some(failure), ..RunOutcome::default() }, None)
     });
     if scenario.generated.is_some() {
         outcome.states.extend(run.reached.keys().copied().map(ReachedState::coverage_point));
@@ -155,12 +167,16 @@ fn run_once(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
     let mut recording = recorder.lock();
     if let Some(failure) = outcome.failure.as_ref().filter(|failure| failure.kind == FailureKind::Violation) {
         recording.record_failure(ended_at, &failure.name, &failure.what);
+        outcome.subject = recording.entries.iter().find_map(|entry| match &entry.what {
+            RecordedEvent::Violation { subject, .. } => Some((**subject).clone()),
+            _ => None,
+        });
     }
     let owned = |(name, count): (&str, u64)| (name.to_owned(), count);
-    RunOutcome {
-        recorded: recording.take_entries(),
+    let outcome = RunOutcome {
+        recorded: std::mem::take(&mut recording.entries),
+        traffic: recording.messages.counts(),
         rebalances: std::mem::take(&mut recording.rebalances),
-        violation_state: std::mem::take(&mut recording.violation_state),
         capture: recording.take_capture(),
         hash: format!("{:032x}", run.hash),
         checkpoints: run.checkpoints.iter().map(|hash| format!("{hash:032x}")).collect(),
@@ -172,7 +188,8 @@ fn run_once(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
         diverged: run.diverged.into_iter().map(owned).collect(),
         kept: run.lines,
         ..outcome
-    }
+    };
+    (outcome, causes)
 }
 
 fn runtime_failure(failure: &simulation::SimFailure, at: Duration) -> RunFailure {
@@ -214,6 +231,8 @@ struct Runner {
     /// The partitions that are offline after the recovery, once the final read of all others is complete.
     offline: Option<Vec<ending::OfflinePartition>>,
     first_violation: FirstViolation,
+    /// The results of the assertions, once the timeline has ended.
+    assertions: Vec<AssertionResult>,
 }
 
 async fn play(
@@ -222,7 +241,7 @@ async fn play(
     recorder: Recorder,
     began_at: Arc<OnceLock<SimTime>>,
     first_violation: FirstViolation,
-) -> RunOutcome {
+) -> (RunOutcome, Option<Box<RunCauses>>) {
     let _logs = logs::capture(&recorder, options.capture.logs);
     let mut cluster = SimCluster::new(&scenario, recorder);
     cluster.external = options.external.clone().map(|harness| harness as _);
@@ -251,6 +270,7 @@ async fn play(
         recovery_time: Duration::ZERO,
         offline: None,
         first_violation,
+        assertions: Vec::new(),
     };
     let mut end = match runner.run_phases(options.bystander, &began_at).await {
         Ok(end) => end,
@@ -266,7 +286,8 @@ async fn play(
     }
     let states = runner.cluster.shared().borrow_mut().states.take();
     let states = states.map(StateRecorder::finish).unwrap_or_default();
-    RunOutcome { reached: message_points(), states, ..runner.verdict(&end) }
+    let (outcome, causes) = runner.verdict(&end);
+    (RunOutcome { reached: message_points(), states, ..outcome }, causes)
 }
 
 /// Returns the name of the coverage point that a run reaches if it sends a request of this API.
@@ -324,13 +345,19 @@ impl Runner {
         self.began_at = *began_at.get_or_init(clock::now);
         self.schedule = Schedule::new(&self.scenario, self.began_at.as_nanos());
         let shared = self.cluster.shared();
-        let shared = shared.borrow();
+        let mut shared = shared.borrow_mut();
+        if let Some(live) = &mut shared.live {
+            live.begin_timeline(&self.scenario, self.began_at);
+        }
         let active_controller = shared.active_controller.map(|(_, id)| id.0);
         shared.recorder.lock().begin_timeline(self.began_at, active_controller, &shared.checker.ledger);
     }
 
     async fn run_with_clients(&mut self, running: RunningClients) -> RunEnd {
         self.run_timeline().await;
+        if !self.has_violation() {
+            self.assertions = self.cluster.finish_assertions(clock::now());
+        }
         if self.scenario.lasting_faults {
             self.check_under_lasting_faults(&running).await;
         }

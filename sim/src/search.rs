@@ -1,13 +1,10 @@
-//! The search for failing runs: [`swarm`] and [`plain`] generate scenarios, [`driver`] runs them in parallel,
-//! [`coverage`] measures what they reach, [`shrink`] minimizes a failure, and a [`token`] replays it.
-//! [`repin`] finds new seeds for scenarios that no longer catch their mutants.
+//! The search for failing runs: [`swarm`] and [`plain`] generate scenarios, [`coverage`] measures what they reach,
+//! [`shrink`] minimizes a failure, and a [`token`] replays it.
 
 pub mod coverage;
-pub mod driver;
 #[cfg(test)]
 mod keyed_draws;
 pub mod plain;
-pub mod repin;
 pub mod shrink;
 pub mod swarm;
 pub mod token;

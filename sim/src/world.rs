@@ -38,6 +38,7 @@ mod boundaries;
 mod client_process;
 mod clients;
 mod clocks;
+mod conditions;
 mod corruption;
 mod coverage_hits;
 mod disks;
@@ -160,6 +161,7 @@ impl SimCluster {
         world.names = HostNames::of(scenario);
         world.share_groups = scenario.share_groups_by_topic();
         world.link_key = simulation::draw("link-delays", 0, 0);
+        world.shared.borrow_mut().live = conditions::LiveState::of(scenario, recorder.options.has_state);
         world.shared.borrow_mut().recorder = recorder;
         world.shared.borrow_mut().states = scenario.generated.as_ref().map(|_| StateRecorder::new(scenario));
         world.shared.borrow_mut().locations = (world.cluster.log_directories > 1).then(Default::default);

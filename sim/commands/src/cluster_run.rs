@@ -15,6 +15,7 @@ mod with_service;
 
 pub use with_command::{load_for_test, play_during};
 
+use crate::commands::checklist::{self, CheckedItem};
 use crate::commands::{batch::EXIT_INCONCLUSIVE, batch_report::HOW_TO_WAIVE, results};
 use cli::output::{CliError, OutputFormat, print_json};
 use judgement::HistoryRecorder;
@@ -215,6 +216,7 @@ impl ClusterRunArgs {
         for (variant, outcome) in all {
             let prefix = variant.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
             print!("{}", results::wrap(&format!("{prefix}{}", self.verdict(outcome)), ""));
+            print!("{}", String::from_iter(checklist::of_assertions(&[(0, outcome)]).iter().map(CheckedItem::text)));
             print!("{}", results::service_explanation(outcome.service.as_ref(), ""));
             let questions = results::question_paragraphs(outcome.failure.as_ref(), &outcome.questions);
             for paragraph in outcome.checked_sentence().into_iter().chain(questions).chain(outcome.caveat_sentences()) {
@@ -239,6 +241,7 @@ impl ClusterRunArgs {
                 "exemptions": outcome.exemptions,
                 "faults_injected": outcome.faults_injected(),
                 "outcomes": outcome.outcomes,
+                "assertions": results::assertions_json(outcome),
                 "accounting": outcome.fates,
                 "omitted_steps": outcome.omission_sentences(),
                 "verdict": self.verdict(outcome),

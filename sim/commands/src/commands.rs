@@ -1,20 +1,18 @@
 //! The subcommands of `gregor sim`. Each has one variant in [`SimCommand`] and one match arm in its `run`.
 
+use analysis::batch::{BatchError, driver, folder};
+use analysis::{check_command, failure};
 use clap::Subcommand;
 use cli::output::CliError;
-use sim::{
-    batch::{BatchError, folder},
-    mutants,
-    run::RunOptions,
-    scenario::schema,
-    search::{driver, token::SimJob},
-};
-use std::{path::PathBuf, process::ExitCode};
+use sim::time::SimTime;
+use sim::{mutants, run::RunOptions, scenario::schema, search::token::SimJob};
+use std::{ops::Range, path::PathBuf, process::ExitCode};
 
 mod advice;
 pub(crate) mod batch;
 pub(crate) mod batch_report;
 mod check;
+pub(crate) mod checklist;
 mod coverage;
 mod filter;
 mod init;
@@ -100,6 +98,9 @@ pub struct SingleRunArgs {
     record: bool,
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    /// The virtual time in nanoseconds around which the run directory has the detail
+    #[arg(long)]
+    focus: Option<u64>,
     /// Keep the last lines of a service in this file while it runs
     #[arg(long)]
     output_file: Option<PathBuf>,
@@ -176,9 +177,12 @@ impl SingleRunArgs {
         }
         let job = SimJob { source: self.source, seed: self.seed, mutant: self.mutant };
         let keep = self.trace.then_some(0..u64::MAX);
-        let record = self.record || self.out.is_some();
-        let options = RunOptions { keep, record, canary: self.canary, ..RunOptions::default() };
-        let options = RunOptions { on_violation: Some(driver::announce_violation), ..options };
+        let focus = self.focus.map(SimTime::from_nanos);
+        let detail = if self.record { SimTime::START..SimTime::NEVER } else { Range::default() };
+        let options = focus
+            .map_or(RunOptions { record: self.record, detail, ..RunOptions::default() }, driver::recording_options);
+        let options =
+            RunOptions { keep, canary: self.canary, on_violation: Some(driver::announce_violation), ..options };
         let variant = driver::variant(&job).map_err(CliError::usage)?;
         let mut outcome = if variant.scenario.service().is_some() {
             let files =
@@ -186,7 +190,18 @@ impl SingleRunArgs {
             service_testing::jobs::run_here(&job, variant, self.out.as_deref(), self.record, files)
                 .map_err(cli_error)?
         } else {
-            let outcome = driver::run_in_process(&job, &variant.scenario, options);
+            let mut outcome = driver::run_in_process(&job, &variant.scenario, options);
+            if self.out.is_some() && focus.is_none() {
+                outcome = driver::run_in_process(
+                    &job,
+                    &variant.scenario,
+                    driver::recording_options(failure::focus(&outcome)),
+                );
+            }
+            // The second run of a check of determinism gives only its hash.
+            if !self.record {
+                check_command::execute_all(&variant.scenario, &mut outcome);
+            }
             if let Some(path) = &self.out {
                 folder::record(path, &folder::portable_source(&job), (&job, &variant), &outcome).map_err(cli_error)?;
             }

@@ -16,8 +16,8 @@ use crate::{
     unnamed_library,
     verdict::{CheckVerdict, shortfalls},
 };
+use analysis::{batch::BatchError, report::text::wrap};
 use scenario::advice::Trial;
-use sim::{batch::BatchError, report::text::wrap};
 
 /// All that a user asks of a check.
 pub struct CheckRequest {

@@ -38,6 +38,7 @@ use crate::{
     runs::{CheckedFailure, Executor, PricedChanges, RunSettings},
     standard::{StandardFailure, catalog},
 };
+use analysis::batch::{BatchError, advice::AdviceCase};
 use changes::SettingChange;
 use collections::{SortedMap, SortedSet};
 use differences::{CheckedSide, Difference};
@@ -48,7 +49,6 @@ use scenario::{
     Scenario,
     open_question::{OpenQuestion, Waiver},
 };
-use sim::batch::{BatchError, advice::AdviceCase};
 
 /// The number of further seeds with which both sides repeat a failure that looks worse.
 const FURTHER_SEEDS: u64 = 3;

@@ -11,13 +11,13 @@ use crate::{
     plan::{CheckOptions, CheckPlan},
 };
 use administration::{escaping, shell};
+use analysis::batch::{BatchError, folder};
 use checks::ProjectChecks;
 use protocol::wording::counted;
 use runtime::task::block_on_real;
 use scenario::schema;
 use scenario_text::StarterScenario;
 use sim::{
-    batch::{BatchError, folder},
     built_in::{self, Checkout},
     loading,
 };

@@ -11,12 +11,10 @@ use crate::{
     model::Deployment,
     readers::{self, FileRole, InputFile, ReadOptions, Reading},
 };
+use analysis::batch::{BatchError, folder};
 use collections::SortedSet;
 use runtime::disk::Disk;
-use sim::{
-    batch::{BatchError, folder},
-    loading,
-};
+use sim::loading;
 use std::{
     mem::take,
     path::{Path, PathBuf},

@@ -40,6 +40,7 @@ use crate::{
     model::{Deployment, Gap, Origin, Setting},
     standard::{FailureScope, FaultLengths},
 };
+use analysis::batch::BatchError;
 use applications::Application;
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
@@ -50,7 +51,7 @@ use scenario::{
     open_question::{OpenQuestion, Waiver},
 };
 use sifting::Sieve;
-use sim::{batch::BatchError, loading};
+use sim::loading;
 use std::time::Duration;
 use subjects::TopicClass;
 

@@ -14,6 +14,7 @@ use administration::{
     placement::{self, PlanScope, ReplicaAssignment, ThrottleRate},
     text::format_bytes,
 };
+use analysis::batch::BatchError;
 use client::{BrokerId, PartitionName};
 use collections::SortedMap;
 use protocol::{
@@ -21,7 +22,6 @@ use protocol::{
     wording::{comma_list, counted, counted_as},
 };
 use scenarios::{PlannedMove, ReplicaTargets};
-use sim::batch::BatchError;
 
 /// An operation that a user wants to rehearse.
 pub enum PlannedOperation {

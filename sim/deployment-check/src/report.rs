@@ -12,16 +12,16 @@ use crate::{
     standard::{self, StandardFailure},
     verdict::{CheckStatus, CheckVerdict, shortfalls},
 };
+use analysis::report::{
+    advice::{self, AdviceItem},
+    text,
+};
 use collections::SortedMap;
 use history::outcomes::OutcomeName;
 use page::Page;
 use protocol::wording::counted;
 use scenario::advice::{ConfigChange, OutcomeShift, Trial};
 use serde_json::{Value, json};
-use sim::report::{
-    advice::{self, AdviceItem},
-    text,
-};
 use std::cmp::Reverse;
 use table::{COLUMNS, has_row};
 

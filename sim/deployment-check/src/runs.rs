@@ -11,17 +11,15 @@ use crate::{
     plan::CheckPlan,
     standard::{FaultLengths, StandardFailure, catalog},
 };
+use analysis::batch::{
+    BatchError,
+    advice::{self, AdviceCase},
+    runner::{self, CachingRunner},
+};
 use protocol::wording;
 use runtime::task::block_on_real;
 use scenario::{Scenario, advice::Trial};
-use sim::{
-    batch::{
-        BatchError,
-        advice::{self, AdviceCase},
-        runner::{self, CachingRunner},
-    },
-    run::RunOutcome,
-};
+use sim::run::RunOutcome;
 use std::ops::RangeInclusive;
 
 /// Which runs a check executes.

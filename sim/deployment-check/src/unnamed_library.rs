@@ -10,9 +10,9 @@ use crate::{
     standard::{FaultLengths, catalog},
     verdict::{CheckStatus, CheckVerdict},
 };
+use analysis::batch::BatchError;
 use collections::SortedSet;
 use scenario::{Library, open_question::OpenQuestion};
-use sim::batch::BatchError;
 
 /// What the failures do with librdkafka.
 enum LibraryResult {

@@ -8,6 +8,10 @@ use crate::{
     runs::CheckedFailure,
     standard::Failure,
 };
+use analysis::{
+    batch::driver,
+    report::text::{quoted, wrap},
+};
 use collections::SortedSet;
 use protocol::wording::{counted, counted_as};
 use scenario::{
@@ -16,10 +20,6 @@ use scenario::{
     open_question::{OpenQuestion, Waiver},
 };
 use serde::{Serialize, Serializer};
-use sim::{
-    report::text::{quoted, wrap},
-    search::driver,
-};
 use std::fmt;
 
 /// The result of a check in one word.

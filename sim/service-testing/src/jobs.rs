@@ -1,18 +1,19 @@
 //! Runs with a user's service. Each has its own process and takes real time, and only its recording repeats it exactly.
 
 use crate::{LiveFiles, Recording, harness::RunStatus, oracle, without_secrets};
+use analysis::batch::{
+    BatchError,
+    driver::{self, JobResult, ProcessOptions},
+    folder,
+};
 use collections::SortedSet;
 use protocol::wording::counted;
 use runtime::{disk::Disk, task::block_on_real, time};
 use scenario::{Scenario, TimeSpan, Variant};
 use sim::{
-    batch::{BatchError, folder},
     external::{FaultStatus, ServiceSummary, ServiceWarning, UNUSABLE, WarningKind},
     run::{FailureKind, RunFailure, RunOptions, RunOutcome},
-    search::{
-        driver::{self, JobResult, ProcessOptions},
-        token::SimJob,
-    },
+    search::token::SimJob,
 };
 use std::{cell::Cell, path::Path, pin::pin, time::Duration};
 use tempfile::TempDir;
@@ -194,9 +195,11 @@ pub fn run_here(
         return Ok(outcome);
     }
     *scenario = without_secrets(scenario);
-    let options = RunOptions { record: folder.is_some(), ..RunOptions::default() };
+    let options =
+        folder.map_or_else(RunOptions::default, |_| driver::recording_options(analysis::failure::focus(&outcome)));
     let replayed = crate::replay(scenario, job.seed, recording.clone(), options);
     outcome.recorded = replayed.recorded;
+    outcome.traffic = replayed.traffic;
     let write = |path| {
         write_recording(path, &recording)?;
         folder::record(path, &folder::portable_source(job), (job, &variant), &outcome).map(|()| path.to_owned())

@@ -7,11 +7,11 @@ use crate::{
     },
     shrink,
 };
+use analysis::batch::BatchError;
 use protocol::wording::counted;
 use runtime::time;
 use scenario::Scenario;
 use sim::{
-    batch::BatchError,
     external::ServiceProfile,
     run::{FailureKind, RunOutcome},
 };

@@ -8,12 +8,12 @@ use crate::{
     jobs::{blame_dropped_inputs, is_unusable},
     obstacle, without_secrets,
 };
+use analysis::batch::{BatchError, folder};
 use runtime::{sync::mpsc, task, time};
 use scenario::{Defaults, Scenario};
 use sim::{
-    batch::{BatchError, folder},
     external::{Diagnosis, Paragraph, ParagraphKind, UNUSABLE},
-    run::{self, RunOptions, RunOutcome},
+    run::{RunOptions, RunOutcome},
 };
 use std::{
     io,
@@ -98,7 +98,7 @@ pub async fn run_live(scenario: &Scenario, seed: u64, files: LiveFiles<'_>) -> i
     let options =
         RunOptions { external: Some(Arc::new(harness)), start_date_ms: Some(start_date_ms), ..RunOptions::default() };
     let judge = move || {
-        let mut outcome = run::run(&scenario, seed, options);
+        let mut outcome = analysis::run(&scenario, seed, options);
         blame_dropped_inputs(&scenario, &mut outcome);
         outcome
     };
@@ -121,7 +121,7 @@ pub fn replay(scenario: &Scenario, seed: u64, recording: Recording, options: Run
     let scenario = with_short_waits(scenario);
     let harness = Harness::simulated(&scenario, (ports, mpsc::unbounded_channel().0), EventSource::Recorded(events));
     let options = RunOptions { external: Some(Arc::new(harness)), start_date_ms: Some(start_date_ms), ..options };
-    let mut outcome = run::run(&scenario, seed, options);
+    let mut outcome = analysis::run(&scenario, seed, options);
     attach_output(&mut outcome, &output);
     outcome
 }

@@ -25,7 +25,7 @@ use protocol::{
 use scenario::{
     Budget, DeliverySemantics, Generated, InjectedError, NodeSelector, Scenario, ServiceWorkload, StepApi, TimeSpan,
     TimelineStep, Workload, api_name,
-    condition::{Measure, StepCondition},
+    condition::{Condition, Measure},
     fault::FaultKind,
     open_question::Waiver,
 };
@@ -151,7 +151,7 @@ impl Trigger {
         }
     }
 
-    fn condition(self) -> StepCondition {
+    fn condition(self) -> Condition {
         match self {
             Self::Before(api, nth) => Measure::Requests(api).at_least(nth as i64),
             Self::After(api, nth) => Measure::Responses(api).at_least(nth as i64),

@@ -110,7 +110,7 @@ fn shorten_holds(scenario: &mut Scenario) {
 }
 
 fn is_hold_until_exposed(step: &TimelineStep) -> bool {
-    let until = step.until.as_ref().map(|until| &until.measure);
+    let until = step.until.as_ref().map(|until| until.measure());
     step.fault == Some(FaultKind::HoldRequests) && matches!(until, Some(Measure::Exposed(_)))
 }
 

@@ -19,6 +19,7 @@ use crate::{
     jobs::ServiceRunner,
     search::{NO_FAULT, Plan, Planner, SearchOptions},
 };
+use analysis::batch::{BatchError, driver::ProcessOptions, folder};
 use error_paths::ErrorPaths;
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use load::{HostLoad, SAMPLE_INTERVAL};
@@ -28,10 +29,8 @@ use results::{RunUnderWay, SearchEnding, SearchedRound, ServiceSearchReport, Sus
 use runtime::{task, time};
 use scenario::Scenario;
 use sim::{
-    batch::{BatchError, folder},
     external::{PassedRound, ServiceSummary},
     loading,
-    search::driver::ProcessOptions,
 };
 use std::{
     cell::{Cell, RefCell},

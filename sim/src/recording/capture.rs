@@ -7,10 +7,10 @@ use collections::SortedMap;
 use protocol::ids::TopicId;
 pub use runtime::simulation::net::NetworkEventKind;
 
-/// What a run keeps for [`crate::trace::lines`], besides its recording.
+/// What a run keeps for a trace, besides its recording.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CaptureOptions {
-    /// Whether to keep the bytes on the network. The trace also needs a full recording.
+    /// Whether to keep the bytes on the network. The trace also needs the detail of the recording.
     pub traffic: bool,
     /// Whether to keep the log lines that the log filter of this process lets pass.
     pub logs: bool,

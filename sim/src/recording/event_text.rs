@@ -1,7 +1,9 @@
 //! Pure. Describes each event in a sentence whose implied subject is the node, for readers who do not know the code.
 
 use super::names::HostNames;
-use crate::event::{ClientEvent, CommitValue, MemberAction, MemberEvent, PartitionName, observed::AnyEvent};
+use crate::event::{
+    ClientEvent, CommitValue, MemberAction, MemberEvent, MirrorClaim, PartitionName, observed::AnyEvent,
+};
 use broker::event::{OffsetsAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use groups::decision::GroupMember;
@@ -16,8 +18,6 @@ mod coordinators;
 mod share_clients;
 mod share_partitions;
 mod transactional_clients;
-
-pub(crate) use coordinators::transactions_in;
 
 /// The human-readable description of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub fn describe(event: AnyEvent<'_>, names: &HostNames) -> EventText {
         AnyEvent::Transaction(event) => transactional_clients::describe(event),
         AnyEvent::Tenant(event) => EventText { event: event.kind(), partition: None, what: event.to_string() },
         AnyEvent::Mirror(event) => {
-            let what = format!("ends the mirror {}: {:?}", event.topic, event.claim);
+            let what = format!("ends the mirror {}: {}", event.topic, mirror_claim(&event.claim));
             EventText { event: event.kind(), partition: None, what }
         }
         AnyEvent::Exchange(exchange) => {
@@ -75,7 +75,9 @@ pub fn describe(event: AnyEvent<'_>, names: &HostNames) -> EventText {
             EventText { event: event.kind(), partition: None, what: "runs an operation on its groups".into() }
         }
         AnyEvent::Inspection(_) => EventText { event: "inspected", partition: None, what: "is inspected".into() },
-        AnyEvent::Simulator(event) => EventText { event: event.kind(), partition: None, what: format!("{event:?}") },
+        AnyEvent::Simulator(event) => {
+            EventText { event: event.kind(), partition: None, what: event.kind().replace('-', " ") }
+        }
     }
 }
 
@@ -136,7 +138,7 @@ fn replica(event: &ReplicaEvent, names: &HostNames) -> EventText {
     match event {
         ReplicaEvent::Registered { broker_epoch } => text(None, format!("registers with broker epoch {broker_epoch}")),
         ReplicaEvent::RegistrationRejected(rejection) => text(None, rejection.to_string()),
-        ReplicaEvent::MetadataApplied { offset, record } => text(None, metadata_applied(*offset, record)),
+        ReplicaEvent::MetadataApplied { offset, .. } => text(None, format!("applies metadata record {offset}")),
         ReplicaEvent::MetadataSnapshot { next, .. } | ReplicaEvent::MetadataImage { next, .. } => {
             text(None, format!("has all metadata below offset {next}"))
         }
@@ -149,8 +151,8 @@ fn replica(event: &ReplicaEvent, names: &HostNames) -> EventText {
             let leader = leader.map_or("no leader".to_owned(), |leader| format!("broker {leader}"));
             on(partition, format!("follows {leader} in leader epoch {leader_epoch}: log end offset {log_end_offset}"))
         }
-        ReplicaEvent::HighWatermark { partition, high_watermark, .. } => {
-            on(partition, format!("has high watermark {high_watermark}"))
+        ReplicaEvent::HighWatermark { partition, high_watermark, log_end_offset, .. } => {
+            on(partition, format!("has high watermark {high_watermark}, log end offset {log_end_offset}"))
         }
         ReplicaEvent::FollowerFetched { partition, follower, fetch_offset, .. } => {
             on(partition, format!("receives a fetch from broker {follower} at offset {fetch_offset}"))
@@ -211,10 +213,15 @@ fn quarantined(from: Offset) -> String {
     format!("quarantines its records from offset {from}")
 }
 
-fn metadata_applied(offset: protocol::ids::MetadataOffset, record: &metadata::record::Record) -> String {
-    let record = format!("{record:?}");
-    let name = record.split([' ', '{', '(']).next().unwrap_or_default();
-    format!("applies metadata record {offset}: {name}")
+fn mirror_claim(claim: &MirrorClaim) -> String {
+    match claim {
+        MirrorClaim::Complete => "it has all records of its source".to_owned(),
+        MirrorClaim::SourceDeleted => "its source is deleted".to_owned(),
+        MirrorClaim::Diverged(partition) => format!("partition {partition} differs from its source"),
+        MirrorClaim::Overtaken(partition) => format!("the source has deleted records that partition {partition} lacks"),
+        MirrorClaim::MissedTombstones(partition) => format!("partition {partition} may have missed tombstones"),
+        MirrorClaim::Failed(error) => error.clone(),
+    }
 }
 
 fn acknowledged(base_offset: Offset, last_offset: Offset, acks: i16, high_watermark: Offset) -> String {

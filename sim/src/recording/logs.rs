@@ -1,7 +1,7 @@
 //! Captures the `tracing` output of a simulated run, with the virtual time and the node of each line.
 //!
-//! A full recording has the level `debug` for gregor's own crates and `warn` for all others. The lines that a replay
-//! prints are those that the subscriber of the process enables, so `--log` means what it does for a real node.
+//! A recording has the level `info` for gregor's own crates, `debug` in its detail, and `warn` for all others. The lines
+//! that a replay prints are those that the subscriber of the process enables, so `--log` means what it does for a real node.
 
 use crate::{
     clock,
@@ -23,7 +23,7 @@ const LINE_LENGTH_MAX: usize = 400;
 /// Passes this thread's log lines to a recording until the guard is dropped. With `is_printed`, it also keeps those that
 /// the subscriber of the process enables. Returns `None` if no line is needed.
 pub fn capture(recorder: &Recorder, is_printed: bool) -> Option<DefaultGuard> {
-    if !recorder.is_full() && !is_printed {
+    if recorder.options.traffic_interval.is_none() && !is_printed {
         return None;
     }
     let filter = if is_printed { tracing::dispatcher::get_default(Dispatch::clone) } else { Dispatch::none() };
@@ -39,7 +39,7 @@ struct LogCapture {
 impl LogCapture {
     fn is_recorded(&self, metadata: &Metadata<'_>) -> bool {
         let max_level = if metadata.target().starts_with("gregor_") { Level::DEBUG } else { Level::WARN };
-        self.recorder.is_full() && metadata.is_event() && *metadata.level() <= max_level
+        self.recorder.options.traffic_interval.is_some() && metadata.is_event() && *metadata.level() <= max_level
     }
 }
 
@@ -56,11 +56,16 @@ impl Subscriber for LogCapture {
     fn event(&self, event: &tracing::Event<'_>) {
         let Some(here) = current_process() else { return };
         let metadata = event.metadata();
+        let is_in_time = *metadata.level() < Level::DEBUG || self.recorder.options.detail.contains(&clock::now());
+        let is_recorded = self.is_recorded(metadata) && is_in_time;
+        if !is_recorded && !self.filter.enabled(metadata) {
+            return;
+        }
         let mut line =
             LogLine { level: *metadata.level(), target: metadata.target(), message: String::new(), fields: Vec::new() };
         event.record(&mut line);
 
-        if self.is_recorded(metadata) {
+        if is_recorded {
             self.recorder.lock().log(clock::now(), here.node, line.to_entry());
         }
         if self.filter.enabled(metadata) {

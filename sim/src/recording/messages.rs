@@ -1,11 +1,11 @@
-//! Pure. Reassembles Kafka requests and responses from the bytes on simulated connections, and records when each was
-//! sent and when it arrived.
+//! Pure. Reassembles Kafka requests and responses from the bytes on simulated connections, and counts them. In the detail
+//! of a recording, it also records when each was sent and when it arrived.
 
 use super::{RecordedEvent, RecordingEntry};
 use crate::time::SimTime;
 use collections::SortedMap;
 use protocol::api::{self, ApiKey};
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::Range, time::Duration};
 
 /// One direction of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,9 +123,42 @@ struct Deliveries {
 pub struct MessageTracker {
     parser: MessageParser,
     deliveries: SortedMap<FlowId, Deliveries>,
+    interval: Duration,
+    detail: Range<SimTime>,
+    /// The number of messages by the start of their interval, their sender and their API.
+    counts: SortedMap<(SimTime, i32, ApiKey), u64>,
+}
+
+/// The messages of one API that one host has sent to others in one interval.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MessageCount {
+    /// The start of the interval.
+    pub at: SimTime,
+    /// The sender.
+    pub from: i32,
+    /// The name of the API.
+    pub api: String,
+    /// The number of requests and responses.
+    pub count: u64,
 }
 
 impl MessageTracker {
+    /// Creates a tracker that counts the messages in intervals of this length, and records those of the `detail`.
+    pub fn new(interval: Duration, detail: Range<SimTime>) -> Self {
+        Self { interval, detail, ..Self::default() }
+    }
+
+    /// Returns the counts, in order of time.
+    pub fn counts(&self) -> Vec<MessageCount> {
+        let count = |((at, from, key), count): (&(SimTime, i32, ApiKey), &u64)| MessageCount {
+            at: *at,
+            from: *from,
+            api: api_name(*key),
+            count: *count,
+        };
+        self.counts.iter().map(count).collect()
+    }
+
     /// Registers a new connection. `flow_id` points away from its initiator.
     pub fn connected(&mut self, flow_id: FlowId) {
         self.parser.connected(flow_id);
@@ -135,6 +168,16 @@ impl MessageTracker {
     pub fn sent(&mut self, at: SimTime, flow_id: FlowId, pieces: &[bytes::Bytes], entries: &mut Vec<RecordingEntry>) {
         let deliveries = self.deliveries.entry(flow_id).or_default();
         self.parser.sent(flow_id, pieces, |MessageHeader { key, version, is_request: request, bytes, end }| {
+            if flow_id.from != flow_id.to {
+                let since_start = at.as_nanos() % (self.interval.as_nanos() as u64).max(1);
+                *self
+                    .counts
+                    .entry((SimTime::from_nanos(at.as_nanos() - since_start), flow_id.from, key))
+                    .or_default() += 1;
+            }
+            if !self.detail.contains(&at) {
+                return;
+            }
             deliveries.in_flight.push_back((end, entries.len()));
             let to = flow_id.to;
             let api = api_name(key);
@@ -193,7 +236,7 @@ mod tests {
     fn tracker_finds_messages_for_any_chunk_size() {
         let all = [request(0, 1, 100), request(1, 2, 0), request(18, 3, 5)].concat();
         for size in 1..all.len() {
-            let mut messages = MessageTracker::default();
+            let mut messages = MessageTracker::new(Duration::from_secs(1), SimTime::START..SimTime::NEVER);
             let mut entries = Vec::new();
             messages.connected(OUTBOUND);
             for (at, piece) in all.chunks(size).enumerate() {
@@ -211,8 +254,21 @@ mod tests {
     }
 
     #[test]
+    fn messages_outside_the_detail_are_only_counted() {
+        let at = SimTime::from_millis;
+        let mut messages = MessageTracker::new(Duration::from_secs(1), at(1_000)..at(1_200));
+        let mut entries = Vec::new();
+        messages.connected(OUTBOUND);
+        for (correlation, millis) in (1..).zip([100, 900, 1_100, 1_300]) {
+            messages.sent(at(millis), OUTBOUND, &[Bytes::from(request(0, correlation, 5))], &mut entries);
+        }
+        assert_eq!(Vec::from_iter(entries.iter().map(|entry| entry.at)), [at(1_100)]);
+        assert_eq!(Vec::from_iter(messages.counts().iter().map(|it| (it.at, it.count))), [(at(0), 2), (at(1_000), 2)]);
+    }
+
+    #[test]
     fn response_takes_api_of_its_request_and_arrives_with_last_byte() {
-        let mut messages = MessageTracker::default();
+        let mut messages = MessageTracker::new(Duration::from_secs(1), SimTime::START..SimTime::NEVER);
         let mut entries = Vec::new();
         messages.connected(OUTBOUND);
         let requests = [Bytes::from(request(1, 9, 30)), Bytes::from(request(0, 10, 1))];

@@ -17,7 +17,7 @@ use storage::event::LogEvent;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Prominence {
-    /// Never: it is a part of the normal work, such as an append. Only a full recording has it.
+    /// Never: it is a part of the normal work, such as an append. Only the detail of a recording has it.
     #[default]
     Routine,
     /// If the reader asks for its node, partition or group: it follows from a notable event, as each replica's change of

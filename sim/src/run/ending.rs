@@ -49,9 +49,12 @@ pub(super) type AbortReason = Option<String>;
 
 /// A partition that does not serve clients after all faults have ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct OfflinePartition {
+pub struct OfflinePartition {
+    /// The partition, by its topic id.
     pub tp: TopicPartition,
+    /// Its name.
     pub name: PartitionName,
+    /// Why it does not serve, in whole sentences.
     pub reason: String,
 }
 

@@ -103,11 +103,11 @@ fn clean_history(scenario: &str) -> History {
             simulation::subscribe(Box::new(move |envelope, event| {
                 history.lock().extend(to_entry(&nodes, envelope, event))
             }));
-            let recorder = super::Recorder::new(super::HostNames::of(&scenario), false);
+            let recorder = super::Recorder::new(super::HostNames::of(&scenario), super::RecordingOptions::default());
             play(scenario, super::RunOptions::default(), recorder, Arc::default(), super::FirstViolation::default())
         }
     });
-    let outcome = run.result.expect("the run ends");
+    let outcome = run.result.expect("the run ends").0;
     assert!(outcome.failure.is_none(), "the unedited run must pass: {}", outcome.verdict());
     let history = std::mem::take(&mut *history.lock());
     assert_eq!(first_violation(&history), None);

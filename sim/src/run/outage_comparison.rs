@@ -13,6 +13,8 @@ use scenario::{Defaults, Scenario};
 const TOLERANCE_MS: u64 = 6_000;
 /// The number of further seeds that must show a longer outage too.
 const CONFIRMATIONS: u64 = 3;
+/// The end of a shorter read outage says nothing about a recovery.
+const READ_OUTAGE_MIN_MS: u64 = 1_000;
 const OUTAGES: [OutcomeName; 2] = [OutcomeName::WriteOutage, OutcomeName::ReadOutage];
 
 /// Returns a failure if `own`, the run of a seed, has a longer outage than the scenario has with Kafka's defaults.
@@ -25,7 +27,7 @@ pub(super) fn check(scenario: &Scenario, seed: u64, mutant: Option<String>, own:
     as_kafka.cluster.defaults = Defaults::Kafka;
     let measure = |scenario: &Scenario, seed: u64, mutant: Option<String>| {
         let options = RunOptions { mutant, unchecked: true, ..RunOptions::default() };
-        run_once(scenario, seed, options)
+        run_once(scenario, seed, options).0
     };
 
     let what = longer_outage(own, &measure(&as_kafka, seed, None))?;
@@ -67,8 +69,9 @@ fn longer_outage(own: &RunOutcome, kafka: &RunOutcome) -> Option<String> {
 /// record to read, so the longer one is then that of the run whose producers have recovered first.
 fn reads_resume_together(own: &RunOutcome, kafka: &RunOutcome) -> bool {
     let end_ms = |run: &RunOutcome| {
-        let outage = run.findings.iter().find(|finding| finding.outcome == OutcomeName::ReadOutage)?;
-        Some((outage.at_seconds * 1000.0) as u64)
+        let end =
+            run.record_times.read_outage_end.filter(|_| run.outcomes.read_outage_ms >= Some(READ_OUTAGE_MIN_MS))?;
+        Some((end * 1000.0) as u64)
     };
     end_ms(own).zip(end_ms(kafka)).is_some_and(|(own_ms, kafka_ms)| own_ms.abs_diff(kafka_ms) <= TOLERANCE_MS)
 }
@@ -76,7 +79,7 @@ fn reads_resume_together(own: &RunOutcome, kafka: &RunOutcome) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::Finding;
+    use crate::run::RecordTimes;
     use history::outcomes::Outcomes;
 
     fn write_outage(length_ms: u64, lost: u64) -> RunOutcome {
@@ -85,18 +88,9 @@ mod tests {
     }
 
     fn read_outage(from_seconds: u64, to_seconds: u64) -> RunOutcome {
-        let finding = Finding {
-            settings: Vec::new(),
-            outcome: OutcomeName::ReadOutage,
-            summary: String::new(),
-            cause: String::new(),
-            partition: "orders-0".into(),
-            node: None,
-            from_seconds: from_seconds as f64,
-            at_seconds: to_seconds as f64,
-        };
+        let record_times = RecordTimes { read_outage_end: Some(to_seconds as f64), ..RecordTimes::default() };
         let outcomes = Outcomes { read_outage_ms: Some((to_seconds - from_seconds) * 1000), ..Outcomes::default() };
-        RunOutcome { outcomes, findings: vec![finding], ..RunOutcome::default() }
+        RunOutcome { outcomes, record_times, ..RunOutcome::default() }
     }
 
     #[test]

@@ -76,11 +76,11 @@ fn record(scenario: Scenario) -> (RunOutcome, History) {
                     history.leaders.entry((tp.topic_id, tp.partition.0)).or_default().push(envelope.node.0.into());
                 }
             }));
-            let recorder = super::Recorder::new(super::HostNames::of(&scenario), false);
+            let recorder = super::Recorder::new(super::HostNames::of(&scenario), super::RecordingOptions::default());
             play(scenario, super::RunOptions::default(), recorder, Arc::default(), super::FirstViolation::default())
         }
     });
-    (run.result.expect("the run ends"), std::mem::take(&mut *history.lock()))
+    (run.result.expect("the run ends").0, std::mem::take(&mut *history.lock()))
 }
 
 impl History {

@@ -5,14 +5,17 @@
 use super::{CheckedScope, describe_checks};
 use crate::{
     external::ServiceSummary,
-    recording::capture::Capture,
-    recording::{RecordingEntry, cluster_state::StateTable, rebalances::RecordedRebalances, states::ReachedState},
+    recording::{
+        FailureSubject, RecordingEntry, capture::Capture, cluster_state::ClusterState, messages::MessageCount,
+        rebalances::RecordedRebalances, states::ReachedState,
+    },
 };
 use collections::SortedMap;
 use history::outcomes::{DelaySeries, Fates, OutcomeName, Outcomes, OwnerPeriods, Scope};
 use scenario::{
-    FailureKind, MissedExpectation, RunFailure,
+    FailureKind, MissedExpectation, RunFailure, Scenario,
     advice::LeaderCrash,
+    assertion::{AssertionResult, AssertionSubject, AssertionVerdict},
     open_question::{Caveat, RunQuestions},
     schedule::OmittedStep,
 };
@@ -33,9 +36,14 @@ pub struct RunOutcome {
     pub setup_seconds: f64,
     /// The failure, if the run failed.
     pub failure: Option<RunFailure>,
-    /// The state of what a violation concerns, at its moment. Only a run with a full recording has it.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub violation_state: Vec<StateTable>,
+    /// What the violation or the failed assertion is about.
+    pub subject: Option<FailureSubject>,
+    /// The state of that at the failure, if the run has recorded its state. An explanation fills this in.
+    pub failure_state: Option<Box<ClusterState>>,
+    /// The last lines of the event log that concern a failed assertion. An explanation fills this in.
+    pub failure_events: String,
+    /// The result of each assertion. It is empty if the timeline did not end, as after a violation.
+    pub assertions: Vec<AssertionResult>,
     /// What the clients experienced.
     pub outcomes: Outcomes,
     /// The same for each topic and each group that has expectations of its own.
@@ -46,6 +54,7 @@ pub struct RunOutcome {
     /// The outcomes that differ from their expectations. It is empty after a violation, which ends a run early.
     pub missed: Vec<MissedExpectation>,
     /// The causes of the outcomes that are not zero, also in a run that passed. Those of missed expectations are first.
+    /// An explanation fills this in, unless a service has given its own.
     pub findings: Vec<Finding>,
     /// The reasons why Kafka might do worse.
     #[serde(rename = "doubts")]
@@ -65,7 +74,7 @@ pub struct RunOutcome {
     pub checked: Option<CheckedScope>,
     /// How often each exemption excused a failed check, by name.
     pub exemptions: SortedMap<String, u64>,
-    /// The event log, if the run failed. That of any run can be formatted from [`Self::recorded`].
+    /// The event log, if the run failed. An explanation fills this in.
     pub event_log: String,
     /// The number of faults started, by kind.
     pub faults: SortedMap<String, u64>,
@@ -88,9 +97,12 @@ pub struct RunOutcome {
     pub kept: Vec<String>,
     /// What the user's service did, if the scenario has one.
     pub service: Option<ServiceSummary>,
-    /// The recording. It is a full one only if that was requested.
+    /// The recording.
     #[serde(skip)]
     pub recorded: Vec<RecordingEntry>,
+    /// The number of messages over time, if the recording has counted them.
+    #[serde(skip)]
+    pub traffic: Vec<MessageCount>,
     /// The rebalances of the groups, for the report's picture of them.
     #[serde(skip)]
     pub rebalances: RecordedRebalances,
@@ -115,6 +127,8 @@ pub struct RecordTimes {
     pub delays: DelaySeries,
     /// Who owned which partition of each group, with times as in `delays`.
     pub owners: SortedMap<String, OwnerPeriods>,
+    /// When the longest read outage ended.
+    pub read_outage_end: Option<f64>,
 }
 
 /// The explanation of an outcome.
@@ -141,11 +155,36 @@ pub struct Finding {
 
 /// Returns the end of the description of a violation, which quotes the description of its invariant. A failure has
 /// one text, also in the files of a run, and the report removes this part to show it separately.
-pub(crate) fn guarantee_note(guarantee: &str) -> String {
+pub fn guarantee_note(guarantee: &str) -> String {
     format!(" (invariant: {guarantee})")
 }
 
 impl RunOutcome {
+    /// Sets the results of the scenario's assertions. One that has failed fails the run, unless something else has.
+    pub fn set_assertions(&mut self, results: Vec<AssertionResult>, scenario: &Scenario) {
+        if self.failed_assertion().is_some() {
+            self.failure = None;
+        }
+        if let Some(failed) = AssertionResult::first_failed(&results).filter(|_| self.failure.is_none()) {
+            let AssertionSubject { partitions, groups } = failed.subject.clone();
+            self.subject =
+                failed.at_seconds.map(|_| FailureSubject { partitions, groups, ..FailureSubject::default() });
+            self.failure = Some(failed.failure(scenario.duration.0.as_secs_f64(), self.faults_injected()));
+        }
+        self.assertions = results;
+    }
+
+    /// Returns the result of the assertion that is the failure of the run.
+    pub fn failed_assertion(&self) -> Option<&AssertionResult> {
+        let is_assertion = self.failure.as_ref()?.name.starts_with(AssertionResult::FAILURE_PREFIX);
+        AssertionResult::first_failed(&self.assertions).filter(|_| is_assertion)
+    }
+
+    /// Returns an assertion whose command has not been executed.
+    pub fn unexecuted_assertion(&self) -> Option<&AssertionResult> {
+        self.assertions.iter().find(|result| result.verdict == AssertionVerdict::NotRun)
+    }
+
     /// Returns the sentence of each caveat.
     pub fn caveat_sentences(&self) -> Vec<String> {
         self.caveats.iter().map(|caveat| caveat.sentence.clone()).collect()
@@ -166,10 +205,11 @@ impl RunOutcome {
         self.omitted_steps.iter().map(|step| step.description.clone()).collect()
     }
 
-    /// Returns whether the run is `ok`: it has not failed, no open question concerns an expectation, and no input is
-    /// pending.
+    /// Returns whether the run is `ok`: it has not failed, no open question concerns an expectation, no input is
+    /// pending, and every command has been executed.
     pub fn has_passed(&self) -> bool {
-        self.failure.is_none() && self.questions.open.is_empty() && self.pending().is_none()
+        let is_open = !self.questions.open.is_empty() || self.pending().is_some();
+        self.failure.is_none() && !is_open && self.unexecuted_assertion().is_none()
     }
 
     /// Returns the input that the user's service had neither finished nor lost at the end, as a clause.
@@ -216,6 +256,9 @@ impl RunOutcome {
         if let Some(pending) = self.pending().filter(|_| self.failure.is_none()) {
             return format!("at the end, {pending}.");
         }
+        if let Some(result) = self.unexecuted_assertion().filter(|_| self.failure.is_none()) {
+            return format!("the {} was not executed.", result.assertion);
+        }
         if self.is_inconclusive() && self.questions.open.iter().any(scenario::differences::replaces_missed_limits) {
             return "the run misses a limit, but does not show that your cluster would.".into();
         }
@@ -223,8 +266,12 @@ impl RunOutcome {
             return "every outcome is as expected, but the run does not show that it would be on your cluster.".into();
         }
         let Some(RunFailure { kind, name, what, at_seconds, .. }) = &self.failure else {
-            return "gregor violated no invariant, and every outcome is as expected.".into();
+            let assertions = if self.assertions.is_empty() { "" } else { " every assertion held," };
+            return format!("gregor violated no invariant,{assertions} and every outcome is as expected.");
         };
+        if self.failed_assertion().is_some() {
+            return format!("An assertion fails: {}.", what.trim_end_matches('.'));
+        }
         match kind {
             FailureKind::Violation if self.has_mutant => {
                 format!("Found with an injected bug: {name} at {at_seconds:.1} s: {what}.")

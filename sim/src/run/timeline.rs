@@ -19,6 +19,7 @@ use runtime::{
 };
 use scenario::{
     AdminOperation, Defaults, StepAction, StepFault, TimelineStep,
+    condition::{Condition, Host, Measure},
     fault::{FaultKind, TargetKind},
     rolling_restart::RollingRestart,
     schedule::{ActiveFault, OmissionKind, PlayedFault},
@@ -90,6 +91,7 @@ impl Runner {
                     }
                 }
             }
+            self.cluster.report_steps(&self.schedule.take_step_events());
             if self.has_violation() {
                 return;
             }
@@ -101,9 +103,9 @@ impl Runner {
             let next = self.schedule.next_wakeup(now).min(disk_space.next_wakeup(now));
             let waits_for_change = self.schedule.waits_for_change(now);
             // A step must not affect the run before its time, so that shrinking can remove it and keep the past.
-            let apis = self.schedule.polled(now).filter_map(|condition| condition.measure.api());
+            let apis = self.schedule.polled(now).flat_map(Condition::measures).filter_map(Measure::api);
             self.cluster.shared().borrow_mut().awaited_apis = apis.collect();
-            let awaits_point = self.schedule.polled(now).any(|condition| condition.measure.point().is_some());
+            let awaits_point = self.schedule.polled(now).flat_map(Condition::measures).any(|it| it.point().is_some());
             self.cluster.shared().borrow_mut().coverage.is_awaited = awaits_point;
             runtime::select! {
                 () = violated.notified() => {}
@@ -141,6 +143,7 @@ impl Runner {
                 self.former_replicas.extend(witness::brokers_with_replicas(&self.cluster));
                 let result = workloads::operate(&mut self.cluster, operation.clone());
                 self.operations.push(SentOperation { step: number, operation, at: clock::now(), result });
+                self.note_action(number, &[]);
             }
             StepAction::Restart(selector) => {
                 let down = self.cluster.down();
@@ -150,14 +153,25 @@ impl Runner {
                 for id in &nodes {
                     self.cluster.start(*id);
                 }
+                self.note_action(number, &nodes);
             }
         }
         Ok(())
     }
 
+    /// Notes that a step has acted on these hosts, for the assertions and the conditions that name it.
+    fn note_action(&mut self, number: usize, targets: &[i32]) {
+        let host = |id: &i32| match self.cluster.is_client(*id) {
+            true => Host::Client(self.cluster.names.name(*id)),
+            false => Host::Node(*id),
+        };
+        let hosts = targets.iter().map(host).collect();
+        self.schedule.note_action(number, now_ns(), hosts);
+    }
+
     /// Returns the hit of a coverage point that has made a step due now.
     fn triggering_hit(&self, step: &TimelineStep) -> Option<CoverageHit> {
-        let point = step.when.as_ref()?.measure.point()?;
+        let point = step.when.as_ref()?.measure().point()?;
         let triggered_at = clock::now().saturating_sub(step.after.unwrap_or_default().0);
         self.cluster.shared().borrow().coverage.latest(point, triggered_at)
     }
@@ -166,7 +180,7 @@ impl Runner {
     fn targets(&self, step: &TimelineStep, fault: &StepFault) -> Result<Vec<i32>, String> {
         if let Some(when) = step.when.as_ref().filter(|_| step.node.is_none()) {
             if fault.kind.target() == TargetKind::Client {
-                if let Some(client) = self.cluster.messages(&when.measure).client {
+                if let Some(client) = self.cluster.messages(when.measure()).client {
                     return Ok(vec![client.0]);
                 }
             } else if let Some(hit) = self.triggering_hit(step) {
@@ -194,6 +208,7 @@ impl Runner {
         let api = step.api_key();
         let disk_delays = step.disk_delays();
         let overlaps = fault.overlaps;
+        let struck = nodes.clone();
         let mut result = Ok(());
         while !nodes.is_empty() {
             let node = nodes.remove(0);
@@ -211,9 +226,10 @@ impl Runner {
                 };
                 let began = match is_scripted && other == Some(node) {
                     true => Err(SkipReason::Impossible("'node' and 'other' select the same node")),
-                    false => {
-                        (injector.begin)(&mut self.cluster, target).map(|it| self.activate(number, fault.kind, it))
-                    }
+                    false => (injector.begin)(&mut self.cluster, target).map(|begun| {
+                        self.note_action(number, &struck);
+                        self.activate(number, fault.kind, begun);
+                    }),
                 };
                 let name = match self.cluster.is_client(node) {
                     true => format!("on {}, ", self.cluster.names.name(node)),

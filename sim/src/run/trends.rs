@@ -22,12 +22,15 @@ const LATENCY_RISE_MIN_NS: u64 = SECOND_NS / 2;
 const HASHED_KEYS_MAX: u32 = 100_000;
 
 /// Values with their times in nanoseconds, in ascending order of time.
-pub(super) type Series = Vec<(u64, u64)>;
+pub type Series = Vec<(u64, u64)>;
 
 /// What the trends of a run are found in.
-pub(super) struct Trends<'a> {
+pub struct Trends<'a> {
+    /// The scenario of the run.
     pub scenario: &'a Scenario,
+    /// Its faults.
     pub causes: &'a Causes,
+    /// What its clients experienced.
     pub measured: &'a Measurements,
     /// The start of the timeline.
     pub began_at: SimTime,

@@ -1,12 +1,11 @@
 //! Measures a run that has ended, and collects the evidence for its verdict.
 
 use super::{
-    CheckedScope, FailureKind, Finding, RecordTimes, RunOutcome, Runner, findings::Explainer, guarantee_note,
-    obstacles, situations,
+    CheckedScope, FailureKind, MissedScope, RecordTimes, RunCauses, RunOutcome, Runner, guarantee_note, obstacles,
+    situations, trends::Trends,
 };
 use crate::{
     invariants::{InvariantChecker, RunEnd},
-    recording::names::HostNames,
     time::{SimTime, in_seconds},
     world::RunObservers,
 };
@@ -70,16 +69,33 @@ impl RunOutcome {
 }
 
 impl Runner {
-    pub(super) fn verdict(&mut self, end: &RunEnd) -> RunOutcome {
+    pub(super) fn verdict(&mut self, end: &RunEnd) -> (RunOutcome, Option<Box<RunCauses>>) {
         let shared = self.cluster.shared();
+        let was_sound = !self.has_violation();
         shared.borrow_mut().checker.end(end);
         self.first_violation.note(&shared.borrow().checker);
         self.omit_failed_operations();
-        let mut outcome = self.judge(&shared.borrow(), self.schedule.omitted());
+        let (mut outcome, measured) = self.judge(&shared.borrow(), self.schedule.omitted());
+        let missed_scopes = self.measure_missed_scopes(&shared.borrow(), &outcome.missed);
+
+        let shared = &mut *shared.borrow_mut();
+        shared.is_finished = true;
+        if let Some(violation) = shared.checker.violation.as_ref().filter(|_| was_sound && outcome.violations() > 0) {
+            shared.recorder.lock().record_violation(violation, &shared.checker.ledger);
+        }
         if let Some(result) = self.service_result.take() {
             result.complete(&self.scenario, &mut outcome);
+            return (outcome, None);
         }
-        outcome
+        let causes = RunCauses {
+            ledger: std::mem::take(&mut shared.checker.ledger),
+            causes: std::mem::take(&mut shared.causes),
+            began_at: self.began_at,
+            measured,
+            offline: self.offline.take().unwrap_or_default(),
+            missed_scopes,
+        };
+        (outcome, Some(Box::new(causes)))
     }
 
     /// Returns the leader changes of the scenario's topics, and those of all topics.
@@ -110,9 +126,8 @@ impl Runner {
         }
     }
 
-    /// Explains each missed outcome with the records of its first missed expectation: those of a topic or a group, or
-    /// those that are left to a default. The worst of the whole run may have happened elsewhere.
-    fn explain_scopes(&self, shared: &RunObservers, missed: &[MissedExpectation], findings: &mut Vec<Finding>) {
+    fn measure_missed_scopes(&self, shared: &RunObservers, missed: &[MissedExpectation]) -> Vec<MissedScope> {
+        let mut scopes = Vec::new();
         for (index, MissedExpectation { name, scope, .. }) in missed.iter().enumerate() {
             let is_first = missed[..index].iter().all(|earlier| earlier.name != *name);
             let replacing = self.scenario.scopes_replacing_default(*name);
@@ -121,27 +136,13 @@ impl Runner {
             }
 
             let mut measured = self.measure_history(shared, scope.as_ref());
-            let scenario = &match scope {
-                Some(scope) => self.scenario.with_expectations_of(scope),
-                None => {
-                    measured.leave_out(*name, &replacing);
-                    self.scenario.clone()
-                }
-            };
+            if scope.is_none() {
+                measured.leave_out(*name, &replacing);
+            }
             measured.outcomes.offline = self.offline.as_ref().map(|offline| offline.len() as u64);
-            let ledger = &shared.checker.ledger;
-            let explainer = Explainer {
-                scenario,
-                ledger,
-                causes: &shared.causes,
-                names: HostNames::of(scenario),
-                began_at: self.began_at,
-            };
-            let of_scope = explainer.findings(&measured, &[]);
-
-            findings.retain(|finding| finding.outcome != *name);
-            findings.extend(of_scope.into_iter().filter(|finding| finding.outcome == *name));
+            scopes.push(MissedScope { name: *name, scope: scope.clone(), measured });
         }
+        scopes
     }
 
     fn measure(&self, shared: &RunObservers, leader_changes: u64) -> Measurements {
@@ -162,7 +163,7 @@ impl Runner {
         counts
     }
 
-    fn judge(&self, shared: &RunObservers, omitted: &[OmittedStep]) -> RunOutcome {
+    fn judge(&self, shared: &RunObservers, omitted: &[OmittedStep]) -> (RunOutcome, Measurements) {
         let ledger = &shared.checker.ledger;
         let scenario = &self.scenario;
         let (own_changes, leader_changes) = self.leader_changes.unwrap_or_else(|| self.count_leader_changes());
@@ -180,18 +181,10 @@ impl Runner {
         if let Some(failure) = &judged.failure {
             self.first_violation.keep(failure);
         }
-        let explainer = Explainer {
-            scenario,
-            ledger,
-            causes: &shared.causes,
-            names: HostNames::of(scenario),
-            began_at: self.began_at,
-        };
-        let mut findings = explainer.findings(&measured, self.offline.as_deref().unwrap_or_default());
-        self.explain_scopes(shared, &judged.missed, &mut findings);
-        findings.sort_by_key(|finding| judged.missed.iter().all(|missed| missed.name != finding.outcome));
+        let trends = Trends { scenario, causes: &shared.causes, measured: &measured, began_at: self.began_at };
+        let since_start = |at: u64| in_seconds(SimTime::from_nanos(at).saturating_since(self.began_at));
         let seconds = |times: &mut dyn Iterator<Item = u64>| {
-            let mut all: Vec<f64> = times.map(|at| explainer.seconds(SimTime::from_nanos(at))).collect();
+            let mut all: Vec<f64> = times.map(since_start).collect();
             all.sort_by(f64::total_cmp);
             all
         };
@@ -206,7 +199,7 @@ impl Runner {
             topics_without_leader_crash: situations::topics_without_leader_crash(&shared.causes, ledger),
             below_min_isr_ms: situations::below_min_isr_ms(scenario, &shared.causes, ledger),
             idle_steps: self.witnessed.iter().filter_map(|(step, reason)| Some((*step, (*reason)?))).collect(),
-            trends: explainer.trends(&measured).questions(&self.disk_usage),
+            trends: trends.questions(&self.disk_usage),
             is_on_kafka: false,
             has_real_clients: false,
         };
@@ -220,11 +213,10 @@ impl Runner {
         }
         let mut caveats = scenario.caveats(&facts, &questions);
         caveats.extend(questions.notes_about(&Vec::from_iter(judged.missed.iter().map(|missed| missed.name))));
-        RunOutcome {
+        let mut outcome = RunOutcome {
             caveats,
             questions,
             leader_crash: situations::leader_crash(scenario, &shared.causes, ledger, self.began_at),
-            findings,
             faults: ledger.faults.counts.iter().map(|(kind, count)| (kind.to_string(), *count)).collect(),
             leader_changes,
             withheld_faults: self.count_withheld(omitted),
@@ -236,8 +228,11 @@ impl Runner {
                 affected: measured.affected.iter().map(times_of).collect(),
                 delays: measured.delays.clone(),
                 owners: measured.owners.clone(),
+                read_outage_end: measured.read_outage.as_ref().map(|outage| since_start(outage.to)),
             },
             ..judged
-        }
+        };
+        outcome.set_assertions(self.assertions.clone(), scenario);
+        (outcome, measured)
     }
 }

@@ -11,6 +11,7 @@ use history::outcomes::OutcomeName;
 use scenario::{
     Bounds, ClientSplit, ClusterSpec, GroupWorkload, MissedExpectation, NodeSelector, PoisonRecords, ProduceWorkload,
     ProducerTraffic, Scenario, ShareWorkload, TimeSpan, TimelineStep, TransactWorkload, Workload, WorkloadKind,
+    assertion::{Assertion, AssertionResult},
     fault::FaultKind,
 };
 use std::time::Duration;
@@ -27,6 +28,9 @@ const PASSES: &[Pass] = &[shorter, fewer_steps, fewer_clients, smaller_cluster, 
 /// Returns the candidates of a pass that are valid scenarios.
 fn valid_candidates(pass: usize, base: &Scenario) -> Vec<Scenario> {
     let is_allowed = |one: &Scenario| base.stress || (keeps_configuration(base, one) && keeps_faults(base, one));
+    // Less time would fail such an assertion for another reason.
+    let has_deadline_at_end = base.assertions.iter().any(Assertion::is_due_at_end);
+    let is_allowed = |one: &Scenario| is_allowed(one) && (one.duration == base.duration || !has_deadline_at_end);
     PASSES[pass](base).into_iter().filter(is_allowed).map(ending_in_time).filter(|one| one.check().is_ok()).collect()
 }
 
@@ -54,9 +58,17 @@ fn keeps_faults(base: &Scenario, candidate: &Scenario) -> bool {
 }
 
 /// Keeps only the expectations that mean the same in a smaller scenario: the upper bounds that a run has `missed`, the
-/// outcomes that must be zero, and one acknowledged record. Returns `None` if the run fails for a lower bound, which an
-/// empty scenario would miss too.
-pub fn for_any_size(mut scenario: Scenario, missed: &[MissedExpectation]) -> Option<Scenario> {
+/// outcomes that must be zero, and one acknowledged record. Of the assertions, only the one that has `failed` remains.
+/// Returns `None` if the run fails for a lower bound or for a condition that was never met, as an empty scenario would too.
+pub fn for_any_size(
+    mut scenario: Scenario,
+    missed: &[MissedExpectation],
+    failed: Option<&AssertionResult>,
+) -> Option<Scenario> {
+    scenario.assertions.retain(|assertion| failed.is_some_and(|failed| failed.assertion == assertion.to_string()));
+    if failed.is_some_and(|failed| !failed.has_been_met) && !scenario.has_check_command() {
+        return None;
+    }
     if missed.first().is_some_and(|first| first.actual.zip(first.expected.max).is_none_or(|(it, max)| it <= max)) {
         return None;
     }
@@ -474,8 +486,8 @@ mod tests {
         let missed =
             |actual| MissedExpectation { name: OutcomeName::Lost, actual, expected: Bounds::exactly(3), scope: None };
         let kept = with("acknowledged.min = 1, lost.max = 3, duplicated = 0, failed = 'any', write_outage = 'any'");
-        assert_eq!(for_any_size(stated.clone(), &[missed(Some(4))]), Some(kept));
-        assert_eq!(for_any_size(stated, &[missed(Some(2))]), None);
+        assert_eq!(for_any_size(stated.clone(), &[missed(Some(4))], None), Some(kept));
+        assert_eq!(for_any_size(stated, &[missed(Some(2))], None), None);
     }
 
     #[test]

@@ -1,15 +1,14 @@
-//! Evaluates the selectors and conditions of a timeline against the simulated cluster.
+//! Evaluates the selectors of a timeline against the simulated cluster.
 
 use super::SimCluster;
-use crate::{event::FIRST_CLIENT, ledger::MessageCount};
-use client::PartitionName;
+use crate::event::FIRST_CLIENT;
 use protocol::{
     coordinator::partition_for,
     ids::{BrokerId, TopicPartition},
     share::SharePartitionKey,
     topic_name::SHARE_STATE_TOPIC,
 };
-use scenario::{ClusterView, NodeSelector, PartitionView, condition::Measure};
+use scenario::{ClusterView, NodeSelector, PartitionView};
 
 impl SimCluster {
     /// Returns the ids of the nodes, or of the client, that a selector matches now. The result is never empty.
@@ -44,36 +43,5 @@ impl SimCluster {
             transaction_coordinator: ledger.transactions.last_writer.map(|id| id.0),
         };
         selector.resolve(&self.cluster, &view)
-    }
-
-    /// Returns the current value of what a condition tests, or `None` if its partition does not exist.
-    pub fn measure(&self, measure: &Measure) -> Option<i64> {
-        if let Some(service) = self.external.as_ref().filter(|_| measure.counts_messages()) {
-            return Some(service.count(measure) as i64);
-        }
-        let ledger = self.ledger();
-        let state = |name: &PartitionName| ledger.metadata.image.partition(ledger.metadata.resolve_name(name)?);
-        let transactions = || ledger.metadata.image.topic_by_name(protocol::transaction::TRANSACTION_STATE_TOPIC);
-        Some(match measure {
-            Measure::HighWatermark(name) => {
-                state(name)?;
-                ledger.committed.true_high_watermark(ledger.metadata.resolve_name(name)?).0
-            }
-            Measure::LeaderEpoch(name) => i64::from(state(name)?.leader_epoch.0),
-            Measure::Isr(name) => state(name)?.isr.len() as i64,
-            Measure::PartitionEpoch(name) => i64::from(state(name)?.partition_epoch.0),
-            Measure::TransactionRecords(state) => transactions().map(|_| ledger.transactions.count(*state) as i64)?,
-            Measure::NextProducerIds => transactions().map(|_| ledger.transactions.next_producer_ids as i64)?,
-            Measure::Requests(_) | Measure::Responses(_) => self.messages(measure).count as i64,
-            Measure::Reached(point) => self.shared.borrow().coverage.count(point) as i64,
-            Measure::Carrying { .. } | Measure::Calls(_) | Measure::Exposed(_) => return None,
-        })
-    }
-
-    /// Returns the requests or responses of clients that a condition counts, if it counts any.
-    pub fn messages(&self, measure: &Measure) -> MessageCount {
-        let sessions = &self.ledger().sessions;
-        let counts = if matches!(measure, Measure::Requests(_)) { &sessions.requests } else { &sessions.responses };
-        measure.api().and_then(|api| counts.get(&api).copied()).unwrap_or_default()
     }
 }

@@ -1,6 +1,7 @@
-//! Dispatches every event of a run to its observers: the invariant checker, the client history and the recorder.
+//! Dispatches every event of a run to its observers: the invariant checker, the client history, the state with its
+//! assertions, and the recorder.
 
-use super::{file_inspector::FileInspector, inspector::Inspector};
+use super::{conditions::LiveState, file_inspector::FileInspector, inspector::Inspector};
 use crate::{
     event::{
         ClusterEvent, Exchange, HandlerEvent, Inspection, RaftAction,
@@ -42,6 +43,10 @@ pub struct RunObservers {
     pub liveness: crate::recording::liveness::ClientLiveness,
     /// The recording of the run.
     pub recorder: Recorder,
+    /// The state of the cluster and the assertions about it, if the scenario or the recording needs them.
+    pub live: Option<LiveState>,
+    /// Whether the run has its verdict. Its tasks may still emit events while they end.
+    pub is_finished: bool,
     /// The abstract states, if the run is one of a search.
     pub states: Option<StateRecorder>,
     /// The APIs whose messages a step of the timeline is waiting for.
@@ -71,9 +76,12 @@ impl RunObservers {
 
     /// Passes an event to all observers.
     ///
-    /// Network events are observed only for a full recording. They must affect nothing else, or such a run would
+    /// Network events are observed only for a recording. They must affect nothing else, or such a run would
     /// diverge from the others.
     pub(super) fn observe(&mut self, envelope: &EventEnvelope, event: &dyn Event) -> EventEffects {
+        if self.is_finished {
+            return EventEffects::default();
+        }
         let any: &dyn Any = event;
         let broker = BrokerId(self.ids.get(&envelope.node).copied().unwrap_or(-1));
         if let Some(event) = any.downcast_ref() {
@@ -232,6 +240,9 @@ impl RunObservers {
         let observed =
             ObservedEvent { at: SimTime::from_nanos(envelope.at), ordinal: envelope.ordinal, broker, event: fact };
         let held = self.checker.violation.is_none();
+        if let Some(live) = &mut self.live {
+            live.before_event(&observed, &self.checker.ledger);
+        }
         // A client's reason must never excuse anything, and its own events are checked.
         if !matches!(fact, AnyEvent::ClientDecision(_)) {
             self.checker.observe(&observed);
@@ -246,20 +257,21 @@ impl RunObservers {
             self.update_summaries(&observed);
         }
         let violation = self.checker.violation.as_ref().filter(|_| held);
-        if violation.is_some() || self.recorder.wants(fact) {
+        let ledger = &self.checker.ledger;
+        if violation.is_some() || self.recorder.wants(&observed) {
             let mut recording = self.recorder.lock();
-            recording.observe(envelope.node, &observed, &self.checker.ledger, held);
+            recording.observe(envelope.node, &observed, ledger);
             if violation.is_some() {
-                recording.record_violating_event(&observed, &self.checker.ledger);
+                recording.record_violating_event(&observed, ledger);
             }
-            recording.record_state(&observed, &self.checker.ledger, violation.map(|found| found.message.as_str()));
-            if let Some(violation) = violation {
-                recording.record_violation(observed.at, violation.invariant, &violation.message);
-            }
+        }
+        let wakes_step = self.live.as_mut().is_some_and(|live| live.after_event(&observed, ledger, &self.recorder));
+        if let Some(violation) = violation {
+            self.recorder.lock().record_violation(violation, ledger);
         }
         let is_change = self.checker.ledger.metadata.new_record.is_some() || matches!(fact, AnyEvent::Coordinator(_));
         let is_awaited = matches!(fact, AnyEvent::Exchange(exchange) if exchange.is(&self.awaited_apis));
-        EventEffects { is_violation: violation.is_some(), is_change: is_change || is_awaited }
+        EventEffects { is_violation: violation.is_some(), is_change: is_change || is_awaited || wakes_step }
     }
 
     /// Passes an event that the ledger has applied to the observers from which the run's result is made.
@@ -286,7 +298,8 @@ impl RunObservers {
 pub(super) struct EventEffects {
     /// The event caused the run's first invariant violation.
     pub is_violation: bool,
-    /// The event committed a new metadata record, comes from a transaction coordinator, or is an awaited message.
+    /// The event committed a new metadata record, comes from a transaction coordinator, is an awaited message, or has
+    /// changed a group for which a step waits.
     pub is_change: bool,
 }
 

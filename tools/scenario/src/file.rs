@@ -9,6 +9,7 @@
 use crate::{
     ClientSettings, Defaults, InvalidValue, Library, Matrix, PropertyMap, Scenario, ScenarioError, TopicInput,
     Workload,
+    assertion::Assertion,
     error::unknown,
     ignored::{IgnoredProperties, NoEffect, SettingPath, settings_in},
     properties::PropertyOwner,
@@ -79,8 +80,9 @@ impl Scenario {
         all
     }
 
-    /// Makes a loaded scenario name its properties files again, so that a change to one reaches it. `rebase` converts a
-    /// [`CopiedProperties::path`] into one from the new scenario file. Where it returns `None`, the copy stays.
+    /// Makes a loaded scenario name its properties files again, so that a change to one reaches it, and the directories
+    /// of its commands. `rebase` converts a path from the working directory into one from the new scenario file. Where it
+    /// returns `None`, the copy stays.
     #[must_use]
     pub fn naming_files(mut self, rebase: &mut dyn FnMut(&str) -> Option<String>) -> Self {
         let mut open_questions = std::mem::take(&mut self.open_questions);
@@ -91,6 +93,12 @@ impl Scenario {
                 properties.remove(&name);
             }
             *config = Some(path);
+        }
+        for assertion in &mut self.assertions {
+            if let Some(path) = assertion.resolved_directory.as_deref().and_then(&mut *rebase) {
+                assertion.directory = Some(path).filter(|path| !path.is_empty());
+                assertion.resolved_directory = None;
+            }
         }
         Self { open_questions, ..self }
     }
@@ -148,15 +156,26 @@ pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, Scena
     for (index, workload) in scenario.workloads.iter_mut().enumerate() {
         loader.read_input_files(index, workload)?;
     }
+    for assertion in scenario.assertions.iter_mut().filter(|assertion| !assertion.command.is_empty()) {
+        if assertion.directory.is_some() || assertion.resolved_directory.is_none() {
+            assertion.resolved_directory = Some((context.resolve)(&assertion.directory.take().unwrap_or_default()));
+        }
+    }
     let matrix = std::mem::take(&mut scenario.matrix);
     let combinations: Vec<_> = matrix.combinations().iter().map(|values| assignments(values)).collect();
-    if let Some(key) = scenario.expect_with.keys().find(|key| !combinations.iter().any(|all| selects(key, all))) {
-        let names: Vec<String> = combinations.iter().map(|all| all.join(" ")).collect();
-        let message = match matrix.0.is_empty() {
-            true => "the scenario has no [matrix]: write [expect]".into(),
-            false => unknown("variant", key, names.iter().map(String::as_str)),
-        };
-        return Err(loader.error(&Origin::Scenario(vec!["expect_with".into(), key.clone()]), message));
+    let of_tables = scenario.expect_with.keys().map(|key| (key, vec!["expect_with".into(), key.clone()]));
+    let limited = scenario.assertions.iter().enumerate().filter(|(_, assertion)| !assertion.with.is_empty());
+    let of_assertions = limited.map(|(index, it)| (&it.with, vec!["assert".into(), index.to_string(), "with".into()]));
+    for (key, path) in of_tables.chain(of_assertions) {
+        if !combinations.iter().any(|all| selects(key, all)) {
+            let names: Vec<String> = combinations.iter().map(|all| all.join(" ")).collect();
+            let message = match matrix.0.is_empty() {
+                true if path[0] == "assert" => "the scenario has no [matrix]: remove 'with'".into(),
+                true => "the scenario has no [matrix]: write [expect]".into(),
+                false => unknown("variant", key, names.iter().map(String::as_str)),
+            };
+            return Err(loader.error(&Origin::Scenario(path), message));
+        }
     }
     let variant = |values: Vec<(&str, &str)>| loader.variant(scenario.clone(), origins.clone(), &values);
     let variants = matrix.combinations().into_iter().map(variant).collect::<Result<_, _>>()?;
@@ -369,8 +388,19 @@ impl Loader<'_> {
         let pairs = assignments(values);
         self.specialize_expectations(&mut scenario, &mut origins, &pairs)?;
         let name = (!pairs.is_empty()).then(|| pairs.join(" "));
+        let applies = |assertion: &Assertion| assertion.with.is_empty() || selects(&assertion.with, &pairs);
+        let positions = Vec::from_iter((0..scenario.assertions.len()).filter(|at| applies(&scenario.assertions[*at])));
+        scenario.assertions.retain(applies);
+        for assertion in &mut scenario.assertions {
+            assertion.with.clear();
+        }
         scenario.check().and_then(|()| (self.context.check)(&scenario)).map_err(
-            |InvalidValue { path, mut message }| {
+            |InvalidValue { mut path, mut message }| {
+                if let [table, index, ..] = &mut path[..]
+                    && table == "assert"
+                {
+                    *index = positions[index.parse::<usize>().expect("it is the index of an assertion")].to_string();
+                }
                 message.extend(name.as_ref().map(|name| format!(" (with {name})")));
                 self.error(&origins.remove(&path).unwrap_or(Origin::Scenario(path)), message)
             },

@@ -10,6 +10,7 @@
 
 pub mod advice;
 mod as_text;
+pub mod assertion;
 mod boundary;
 mod byte_size;
 mod calls;
@@ -169,6 +170,9 @@ pub struct Scenario {
     /// The faults, restarts and admin operations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timeline: Vec<TimelineStep>,
+    /// What must hold about the cluster and its groups, and when.
+    #[serde(rename = "assert", default, skip_serializing_if = "Vec::is_empty")]
+    pub assertions: Vec<assertion::Assertion>,
     /// What the clients may experience. A run fails if an outcome differs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub expect: Expect,
@@ -360,6 +364,9 @@ impl Scenario {
         self.check_conflicts()?;
         for (index, step) in self.timeline.iter().enumerate() {
             self.check_step(step).map_err(|invalid| invalid.within(index).within("timeline"))?;
+        }
+        for (index, assertion) in self.assertions.iter().enumerate() {
+            self.check_assertion(assertion).map_err(|invalid| invalid.within(index).within("assert"))?;
         }
         if self.cluster.secured && !self.can_keep_acls() {
             let message = "a secured cluster needs its ACLs: remove 'restore-quorum'";

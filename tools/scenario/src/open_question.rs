@@ -278,6 +278,9 @@ impl Scenario {
     /// Returns whether worse values of these outcomes could miss an expectation. `bound_ms` is the most by which a time
     /// can grow, if that is known.
     pub(crate) fn could_miss(&self, names: &[OutcomeName], bound_ms: Option<u64>, outcomes: &Outcomes) -> bool {
+        if self.assertions.iter().any(|assertion| assertion.related_outcomes().iter().any(|it| names.contains(it))) {
+            return true;
+        }
         // The value of the whole run stands in for that of a topic or a group, which no outage exceeds.
         let mut all = names.iter().flat_map(|name| self.all_bounds(*name).map(|expected| (*name, expected)));
         all.any(|(name, expected)| {

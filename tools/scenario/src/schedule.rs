@@ -3,7 +3,7 @@
 
 use crate::{
     Scenario, StepAction, TimeSpan, TimelineStep,
-    condition::{Measure, StepCondition},
+    condition::{Condition, ConditionWatch, Host, Measure, Measurer, Quantifier, StruckHosts},
     external::ServiceProgress,
     rolling_restart::RollingRestart,
 };
@@ -16,9 +16,6 @@ pub const TICK_NS: u64 = 50_000_000;
 /// How long the faults may take to end, in addition to the work of rolling restarts. Some of them wait for several
 /// shutdowns, each of which may take 30 s.
 const FAULTS_END_WITHIN_NS: u64 = 180_000_000_000;
-
-/// Returns the current value of what a condition tests, or `None` if its partition does not exist.
-pub type Measurer<'a> = &'a dyn Fn(&Measure) -> Option<i64>;
 
 /// In which way a step did not happen as written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,39 +59,42 @@ pub struct ActiveFault<F> {
     ends_at: Option<u64>,
     /// The end of its duration, had it begun on time.
     planned_end: Option<u64>,
-    until: Option<AwaitedCondition>,
+    until: Option<ConditionWatch>,
 }
 
-/// A condition that a step or a fault waits for.
-#[derive(Debug)]
-struct AwaitedCondition {
-    condition: StepCondition,
-    /// The value at the first evaluation, from which a change counts.
-    first: Option<i64>,
+/// The start or the end of a step that has a name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StepEvent {
+    /// The name of the step.
+    pub name: String,
+    /// Whether all its faults have ended.
+    pub is_end: bool,
+    /// When it happened.
+    pub at: u64,
+    /// At the start, the nodes or the clients that it strikes.
+    pub hosts: Vec<Host>,
 }
 
-impl AwaitedCondition {
-    fn new(condition: StepCondition) -> Self {
-        Self { condition, first: None }
-    }
+fn awaited(condition: Condition) -> ConditionWatch {
+    ConditionWatch::new(condition, Quantifier::All)
+}
 
-    fn holds(&mut self, measure: Measurer<'_>) -> bool {
-        let Some(value) = measure(&self.condition.measure) else { return false };
-        let first = *self.first.get_or_insert(value);
-        self.condition.holds(first, value)
-    }
+fn holds(watch: &mut ConditionWatch, scenario: &Scenario, struck: &StruckHosts, measurer: Measurer<'_>) -> bool {
+    watch.evaluate(&|measure: &Measure| scenario.value_of(measure, struck, measurer)).holds
 }
 
 /// The trigger of a step. The default is never due.
 #[derive(Debug, Default)]
 struct Trigger {
     /// The condition, until it has held. It is polled from `armed_at` on.
-    condition: Option<AwaitedCondition>,
+    condition: Option<ConditionWatch>,
     armed_at: u64,
     next_at: Option<u64>,
     last_due_at: Option<u64>,
     /// Whether one of its faults has ended.
     has_ended: bool,
+    /// Whether it has acted since it last became due.
+    has_acted: bool,
     /// The actions for those of its clients whose turn has not come yet.
     waiting: VecDeque<StepAction>,
 }
@@ -108,6 +108,9 @@ pub struct Schedule<F> {
     triggers: Vec<Trigger>,
     active: Vec<ActiveFault<F>>,
     omitted: Vec<OmittedStep>,
+    struck: StruckHosts,
+    /// What the named steps have done since the player last asked.
+    step_events: Vec<StepEvent>,
     began_at: u64,
     /// The round whose steps can happen.
     round: u32,
@@ -123,6 +126,8 @@ impl<F: PlayedFault> Schedule<F> {
             triggers: Vec::new(),
             active: Vec::new(),
             omitted: Vec::new(),
+            struck: StruckHosts::new(),
+            step_events: Vec::new(),
             began_at,
             round: 0,
             ends_at: began_at,
@@ -138,7 +143,7 @@ impl<F: PlayedFault> Schedule<F> {
             if step.round() != round {
                 return Trigger::default();
             }
-            let condition = step.when.clone().map(AwaitedCondition::new);
+            let condition = step.when.clone().map(awaited);
             let armed_at = now + step.at.map_or(0, TimeSpan::nanos);
             let next_at = condition.is_none().then_some(armed_at);
             Trigger { condition, armed_at, next_at, ..Trigger::default() }
@@ -183,7 +188,8 @@ impl<F: PlayedFault> Schedule<F> {
     pub fn take_due(&mut self, index: usize, now: u64, measure: Measurer<'_>) -> Option<StepAction> {
         let step = &self.scenario.timeline[index];
         let trigger = &mut self.triggers[index];
-        if trigger.armed_at <= now && trigger.condition.take_if(|awaited| awaited.holds(measure)).is_some() {
+        let is_met = |watch: &mut ConditionWatch| holds(watch, &self.scenario, &self.struck, measure);
+        if trigger.armed_at <= now && trigger.condition.take_if(is_met).is_some() {
             trigger.next_at = Some(now + step.after.map_or(0, TimeSpan::nanos));
         }
         let due_at = trigger.next_at.filter(|at| *at <= now)?;
@@ -193,6 +199,7 @@ impl<F: PlayedFault> Schedule<F> {
 
         if trigger.waiting.is_empty() {
             trigger.waiting = self.scenario.actions_of(step).into();
+            trigger.has_acted = false;
         }
         let action = trigger.waiting.pop_front();
         trigger.last_due_at = Some(due_at);
@@ -205,16 +212,34 @@ impl<F: PlayedFault> Schedule<F> {
         action
     }
 
+    /// Notes that a step has acted, on these hosts unless it names its clients. Call it before [`Self::activate`].
+    pub fn note_action(&mut self, index: usize, now: u64, hosts: Vec<Host>) {
+        let step = &self.scenario.timeline[index];
+        let Some(name) = &step.name else { return };
+        if std::mem::replace(&mut self.triggers[index].has_acted, true) {
+            return;
+        }
+        let clients = step.node.as_ref().filter(|node| node.is_client());
+        let hosts = clients.map_or(hosts, |clients| self.scenario.selected_clients(clients));
+        self.struck.insert(name.clone(), hosts.clone());
+        self.step_events.push(StepEvent { name: name.clone(), is_end: false, at: now, hosts });
+    }
+
+    /// Returns the starts and the ends of named steps since the last call, for the monitor of the assertions.
+    pub fn take_step_events(&mut self) -> Vec<StepEvent> {
+        std::mem::take(&mut self.step_events)
+    }
+
     /// Notes a fault that a step has begun, and schedules its end.
     pub fn activate(&mut self, step: usize, fault: F, now: u64, measure: Measurer<'_>) {
         let duration = self.scenario.fault_duration(&self.steps()[step]).map(TimeSpan::nanos);
-        let mut until = self.steps()[step].until.clone().map(AwaitedCondition::new);
+        let mut until = self.steps()[step].until.clone().map(awaited);
         // A change counts from the start of the fault, and not from the next poll.
-        if let Some(awaited) = &mut until
-            && awaited.holds(measure)
+        if let Some(watch) = &mut until
+            && holds(watch, &self.scenario, &self.struck, measure)
             && self.scenario.generated.is_none()
         {
-            self.omit(step, now, &format!("'{}' already held, so the fault ended at once", awaited.condition));
+            self.omit(step, now, &format!("'{}' already held, so the fault ended at once", watch.condition));
         }
         let planned_end = duration.map(|duration| self.triggers[step].last_due_at.unwrap_or(now) + duration);
         let ends_at = duration.map(|duration| now + duration);
@@ -225,7 +250,7 @@ impl<F: PlayedFault> Schedule<F> {
     pub fn take_ended(&mut self, now: u64, measure: Measurer<'_>) -> Vec<ActiveFault<F>> {
         let has_ended = |active: &mut ActiveFault<F>| {
             active.ends_at.is_some_and(|ends_at| ends_at <= now)
-                || active.until.as_mut().is_some_and(|awaited| awaited.holds(measure))
+                || active.until.as_mut().is_some_and(|watch| holds(watch, &self.scenario, &self.struck, measure))
         };
         self.active.extract_if(.., has_ended).collect()
     }
@@ -244,21 +269,29 @@ impl<F: PlayedFault> Schedule<F> {
     /// [`Self::retry`] for the faults that were taken with it.
     pub fn note_end(&mut self, step: usize, now: u64) {
         self.triggers[step].has_ended = true;
+        let is_done = self.triggers[step].waiting.is_empty() && self.active.iter().all(|active| active.step != step);
+        if let Some(name) = self.steps()[step].name.clone().filter(|_| is_done) {
+            let end = StepEvent { name, is_end: true, at: now, hosts: Vec::new() };
+            // The faults of one step on several nodes end together.
+            if !self.step_events.iter().any(|event| event.is_end && event.name == end.name) {
+                self.step_events.push(end);
+            }
+        }
         for roll in self.rolls() {
             roll.other_fault_ended(now);
         }
     }
 
     /// Returns the conditions that steps and faults are waiting for.
-    pub fn polled(&self, now: u64) -> impl Iterator<Item = &StepCondition> {
+    pub fn polled(&self, now: u64) -> impl Iterator<Item = &Condition> {
         let armed = self.triggers.iter().filter(move |trigger| trigger.armed_at <= now);
         let until = self.active.iter().filter_map(|active| active.until.as_ref());
-        armed.filter_map(|trigger| trigger.condition.as_ref()).chain(until).map(|awaited| &awaited.condition)
+        armed.filter_map(|trigger| trigger.condition.as_ref()).chain(until).map(|watch| &watch.condition)
     }
 
     /// Returns whether a condition needs the exact time of a change, so that the player should not wait for a tick.
     pub fn waits_for_change(&self, now: u64) -> bool {
-        self.polled(now).any(StepCondition::waits_for_change)
+        self.polled(now).any(Condition::waits_for_change)
     }
 
     /// Returns when the player must ask again.
@@ -288,7 +321,7 @@ impl<F: PlayedFault> Schedule<F> {
 
     /// Ends the round, and records each step that is still waiting. `what` has ended: `the timeline`.
     pub fn finish(&mut self, now: u64, what: &str) {
-        let never_held = |condition: &StepCondition| format!("'{condition}' never held");
+        let never_held = |condition: &Condition| format!("'{condition}' never held");
         // The random search does not fit its faults into the timeline.
         let is_generated = self.scenario.generated.is_some();
         let mut waiting = Vec::new();
@@ -385,7 +418,7 @@ mod tests {
         let mut now = 0;
         let mut log = Vec::new();
         loop {
-            let measure = move |_: &Measure| Some((now / SECOND) as i64);
+            let measure = move |_: &Measure| Some(crate::condition::Value::Number((now / SECOND) as i64));
             for ended in schedule.take_ended(now, &measure) {
                 log.push(format!("-{}", now as f64 / 1e9));
                 schedule.note_end(ended.step, now);
@@ -435,10 +468,26 @@ mod tests {
     }
 
     #[test]
-    fn changes_holds_once_value_differs_from_first_one() {
-        let mut awaited = AwaitedCondition::new("isr(orders-0) changes".parse().unwrap());
-        let holds = [None, Some(3), Some(3), Some(2)].map(|value| awaited.holds(&|_| value));
-        assert_eq!(holds, [false, false, false, true]);
+    fn named_step_on_several_clients_begins_and_ends_once() {
+        let text = "title = 't'
+duration = '10s'
+topic = [{ name = 'a' }]
+\
+                    workload = [{ kind = 'group', topic = 'a', clients = 2 }]
+timeline = [{ name = 'crash', at = '1s', \
+                    fault = 'client-kill', node = 'consumer 1 to 2', duration = '2s' }]";
+        let mut schedule = Schedule::<Option<RollingRestart>>::new(&Scenario::parse(text).unwrap(), 0);
+        while schedule.take_due(0, SECOND, &|_| None).is_some() {
+            schedule.note_action(0, SECOND, Vec::new());
+            schedule.activate(0, None, SECOND, &|_| None);
+        }
+        for ended in schedule.take_ended(3 * SECOND, &|_| None) {
+            schedule.note_end(ended.step, 3 * SECOND);
+        }
+
+        let events = schedule.take_step_events();
+        let shapes = Vec::from_iter(events.iter().map(|event| (event.is_end, event.at / SECOND, event.hosts.len())));
+        assert_eq!(shapes, [(false, 1, 2), (true, 3, 0)]);
     }
 
     #[test]

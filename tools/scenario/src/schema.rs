@@ -29,13 +29,14 @@ static SCHEMA: LazyLock<Value> = LazyLock::new(schema);
 pub(crate) type Table<V> = std::collections::BTreeMap<String, V>;
 
 /// The tables of a file, each with its type in the schema.
-const TABLES: [(&str, &str); 10] = [
+const TABLES: [(&str, &str); 11] = [
     ("[cluster]", "ClusterSpec"),
     ("[[topic]]", "TopicSpec"),
     ("[[workload]]", "Workload"),
     ("[workload.transactions]", "TransactionSpec"),
     ("[workload.quotas]", "ClientQuotas"),
     ("[[timeline]]", "TimelineStep"),
+    ("[[assert]]", "Assertion"),
     ("[expect]", "Expect"),
     ("[[accept]]", "AcceptedQuestion"),
     ("[generated]", "Generated"),

@@ -212,6 +212,12 @@ impl NodeSelector {
         !matches!(self, Self::Ids(_) | Self::All) && !self.is_client()
     }
 
+    /// Returns whether the selector stands for the one node that has a role, which another may take over.
+    pub fn is_elected(&self) -> bool {
+        self.partition().is_some()
+            || matches!(self, Self::ActiveController | Self::GroupCoordinator | Self::TransactionCoordinator)
+    }
+
     /// Returns whether the selector is that of a client, or of an instance of the service.
     pub fn is_client(&self) -> bool {
         matches!(self, Self::Client(_) | Self::NamedClient(..) | Self::ClientRange(..) | Self::Service(_))

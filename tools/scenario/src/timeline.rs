@@ -4,7 +4,7 @@ mod amounts;
 
 use crate::{
     AdminOperation, InjectedError, InvalidValue, NodeSelector, Scenario, StepApi, TimeSpan,
-    condition::{Measure, StepCondition},
+    condition::{Condition, Measure},
     fault::{FaultKind, FaultSpec, Parameter, Prerequisite, TargetKind},
     is_default,
     quantity::Scalar,
@@ -31,6 +31,9 @@ pub struct DiskDelays {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct TimelineStep {
+    /// A name by which assertions and conditions refer to the step, such as `"crash"`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     /// For a service with several `rounds`: the one that has this step. The default is 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub round: Option<u32>,
@@ -45,7 +48,7 @@ pub struct TimelineStep {
     /// `gr-000007`, and `exposed(inputs) >= 1` until the service has finished an input whose output a fault keeps back.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
-    pub when: Option<StepCondition>,
+    pub when: Option<Condition>,
     /// The time between `when` first holding and the step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<TimeSpan>,
@@ -76,7 +79,7 @@ pub struct TimelineStep {
     /// A condition that ends the fault early, written like `when`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
-    pub until: Option<StepCondition>,
+    pub until: Option<Condition>,
     /// For `isolate`: which clients reach the isolated nodes.
     #[serde(skip_serializing_if = "is_default")]
     pub clients: ClientSplit,
@@ -196,14 +199,14 @@ impl TimelineStep {
     }
 
     /// Returns the step's conditions, each with its key: `when` or `until`.
-    pub fn conditions(&self) -> impl Iterator<Item = (&'static str, &StepCondition)> {
+    pub fn conditions(&self) -> impl Iterator<Item = (&'static str, &Condition)> {
         let both = [("when", &self.when), ("until", &self.until)];
         both.into_iter().filter_map(|(key, condition)| Some((key, condition.as_ref()?)))
     }
 
     /// Returns what the step's conditions test.
     pub(crate) fn measures(&self) -> impl Iterator<Item = &Measure> {
-        self.conditions().map(|(_, condition)| &condition.measure)
+        self.conditions().flat_map(|(_, condition)| condition.measures())
     }
 
     /// Returns the value of the fault's parameter, or its default, in the unit that [`Parameter`] states.
@@ -227,7 +230,7 @@ impl TimelineStep {
     }
 
     fn waits_for_coverage_point(&self) -> bool {
-        self.when.as_ref().is_some_and(|condition| condition.measure.point().is_some())
+        self.when.as_ref().is_some_and(|condition| condition.measure().point().is_some())
     }
 
     fn slows_disk(&self) -> bool {
@@ -358,15 +361,9 @@ impl Scenario {
         self.check_step_of_service(step)?;
         let is_scripted = self.generated.is_none();
         let at = |key| move |message: String| InvalidValue::at(&[key], message);
-        for (key, condition) in step.conditions() {
-            let measure = &condition.measure;
-            match measure.partition() {
-                Some(tp) if is_scripted => self.check_partition(tp).map_err(at(key))?,
-                None if is_scripted && !measure.counts_messages() && measure.point().is_none() => {
-                    drop(self.check_selector(&NodeSelector::TransactionCoordinator).map_err(at(key))?)
-                }
-                _ => {}
-            }
+        self.check_step_name(step).map_err(at("name"))?;
+        for (key, condition) in step.conditions().filter(|_| is_scripted) {
+            self.check_condition(condition).map_err(at(key))?;
         }
         for (key, selector) in [("node", &step.node), ("other", &step.other), ("restart", &step.restart)] {
             let Some(selector) = selector else { continue };

@@ -28,8 +28,8 @@ pub struct RunFailure {
     /// Whose failure it is.
     pub kind: FailureKind,
     /// What two runs that fail in the same way have in common: the name of the violated invariant; `panic`,
-    /// `deadlock`, `time-limit`, `stuck` or `accounting`; `setup`, `step` or `mark`; or the key of the first missed
-    /// expectation. A user's service fails with `lost`, `duplicated`, `reordered`, `aborted_read`,
+    /// `deadlock`, `time-limit`, `stuck` or `accounting`; `setup`, `step` or `mark`; the key of the first missed
+    /// expectation; or `assert` and the assertion that failed. A user's service fails with `lost`, `duplicated`, `reordered`, `aborted_read`,
     /// `check`, `stalled`, `unfinished` or the key of a missed expectation.
     pub name: String,
     /// A description of the failure.

@@ -24,7 +24,10 @@ use runtime::{
     sync::{self, Lock, LockGuard, LockRank, ShutdownTrigger},
     task, time,
 };
-use scenario::{PartitionView, condition::Measure};
+use scenario::{
+    PartitionView,
+    condition::{ClusterValue, GroupValue, Measure, PartitionValue, Partitions, Value},
+};
 use std::{pin::pin, sync::Arc, time::Duration};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -134,16 +137,47 @@ impl ObservedCluster {
         short.map(|(tp, _)| format!("{tp} is offline or under-replicated"))
     }
 
-    /// Returns the value that a condition tests. A high watermark is polled from the first call on.
-    pub fn measure(&mut self, measure: &Measure) -> Option<i64> {
+    /// Returns whether polling shows the value of a measure.
+    pub fn shows(measure: &Measure) -> bool {
+        use PartitionValue::{HighWatermark, Isr, Leader, LeaderEpoch, Replicas};
         match measure {
-            Measure::HighWatermark(tp) => *self.high_watermarks.entry(tp.clone()).or_default(),
-            Measure::LeaderEpoch(tp) => self.partitions.get(tp).map(|state| i64::from(state.leader_epoch.0)),
-            Measure::Isr(tp) => self.partition(tp).map(|view| view.isr.len() as i64),
-            Measure::PartitionEpoch(_) | Measure::TransactionRecords(_) | Measure::NextProducerIds => None,
-            Measure::Requests(_) | Measure::Responses(_) | Measure::Carrying { .. } | Measure::Calls(_) => None,
-            Measure::Exposed(_) | Measure::Reached(_) => None,
+            Measure::Partition(value, _) => matches!(value, Leader | Isr | Replicas | LeaderEpoch | HighWatermark),
+            Measure::Cluster(ClusterValue::OfflinePartitions | ClusterValue::UnderReplicatedPartitions) => true,
+            Measure::Selected(selector) => selector.partition().is_some() || !selector.is_elected(),
+            Measure::PartitionCount(_) | Measure::Group(GroupValue::Coordinator, _) | Measure::Struck(_) => true,
+            _ => false,
         }
+    }
+
+    /// Returns the value that a condition tests. A high watermark is polled from the first call on.
+    pub fn measure(&mut self, measure: &Measure) -> Option<Value> {
+        let count = |is_short: fn(&PartitionView) -> bool| {
+            Value::of_count(self.partitions().filter(|(_, view)| view.leader.is_none() || is_short(view)).count())
+        };
+        Some(match measure {
+            Measure::Partition(PartitionValue::HighWatermark, Partitions::One(tp)) => {
+                Value::Number((*self.high_watermarks.entry(tp.clone()).or_default())?)
+            }
+            Measure::Partition(value, Partitions::One(tp)) => {
+                let PartitionState { leader_epoch, view, .. } = self.partitions.get(tp)?;
+                match value {
+                    PartitionValue::Leader => Value::of_node(view.leader),
+                    PartitionValue::Isr => Value::of_nodes(view.isr.iter().copied()),
+                    PartitionValue::Replicas => Value::of_nodes(view.replicas.iter().copied()),
+                    PartitionValue::LeaderEpoch => Value::Number(leader_epoch.0.into()),
+                    _ => return None,
+                }
+            }
+            Measure::PartitionCount(topic) => {
+                Value::of_count(self.partitions().filter(|(tp, _)| tp.topic == *topic).count())
+            }
+            Measure::Group(GroupValue::Coordinator, group) => Value::of_node(self.group_coordinator(group)),
+            Measure::Cluster(ClusterValue::OfflinePartitions) => count(|_| false),
+            Measure::Cluster(ClusterValue::UnderReplicatedPartitions) => {
+                count(|view| view.isr.len() < view.replicas.len())
+            }
+            _ => return None,
+        })
     }
 
     /// Returns the partitions whose high watermark is polled and that this broker leads.
@@ -187,6 +221,21 @@ impl ClusterMonitor {
     /// Locks the state.
     pub fn observed(&self) -> LockGuard<'_, ObservedCluster> {
         self.observed.lock()
+    }
+
+    /// Starts to poll the high watermarks that these measures read, and waits for their first values up to a `limit`.
+    pub async fn poll_high_watermarks(&self, measures: &[&Measure], limit: Duration) {
+        let is_read = |tp: &PartitionName| {
+            let is_of_topic = |it: &&Measure| matches!(it, Measure::Partition(PartitionValue::HighWatermark, of) if *of.topic() == tp.topic);
+            measures.iter().any(is_of_topic)
+        };
+        let read = Vec::from_iter(self.observed().partitions().map(|(tp, _)| tp.clone()).filter(is_read));
+        let is_unknown =
+            |tp: &&PartitionName| self.observed().measure(&PartitionValue::HighWatermark.of((*tp).clone())).is_none();
+        let since = time::now();
+        while read.iter().filter(is_unknown).count() > 0 && since.elapsed() < limit {
+            time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Waits until nothing is [`ObservedCluster::unhealthy`] about these nodes and the selected partitions.
@@ -262,7 +311,11 @@ mod tests {
         report(&mut observed, 1, (0, Some(1)), &[1, 2, 3]);
         report(&mut observed, 1, (0, Some(1)), &[1, 2]);
         report(&mut observed, 3, (0, Some(1)), &[1, 2, 3]);
-        assert_eq!(observed.measure(&Measure::Isr(orders())), Some(2), "only the leader knows its ISR");
+        assert_eq!(
+            observed.measure(&PartitionValue::Isr.of(orders())).unwrap().to_string(),
+            "[1, 2]",
+            "only the leader knows its ISR"
+        );
         report(&mut observed, 3, (1, Some(2)), &[2]);
         report(&mut observed, 1, (0, Some(1)), &[1, 2]);
         assert_eq!(observed.partition(&orders()).and_then(|view| view.leader), Some(2));

@@ -12,7 +12,8 @@ use faults::BegunFault;
 use runtime::{sync::Shutdown, task::JoinHandle, time};
 use scenario::{
     AdminOperation, ClusterView, NodeSelector, Scenario, StepAction,
-    condition::Measure,
+    assertion::{AssertionMonitor, AssertionResult, ValueChange},
+    condition::{Host, Measure, Value},
     external::{ExternalService, ServiceProgress},
     schedule::{ActiveFault, OmittedStep, Schedule},
 };
@@ -20,6 +21,8 @@ use std::{sync::Arc, time::Duration};
 
 /// How often a player asks its schedule.
 pub const PLAYER_TICK: Duration = Duration::from_millis(20);
+/// How much later than another the monitor may see a value. Each broker is polled on its own, and gets its metadata late.
+const POLLING_SKEW: Duration = Duration::from_secs(1);
 
 /// An admin request in progress, which fails with the reason.
 pub type SentOperation = JoinHandle<Result<(), String>>;
@@ -72,9 +75,9 @@ impl PlayerSetup {
         })
     }
 
-    fn measure(&self, measure: &Measure) -> Option<i64> {
+    fn measure(&self, measure: &Measure) -> Option<Value> {
         match self.service.as_ref().filter(|_| measure.counts_messages()) {
-            Some(service) => Some(service.count(measure) as i64),
+            Some(service) => Some(Value::Number(service.count(measure) as i64)),
             None => self.monitor.observed().measure(measure),
         }
     }
@@ -106,12 +109,15 @@ pub struct PlayedTimeline {
     pub killed: SortedSet<i32>,
     /// The steps that did not happen, in order of time.
     pub omitted: Vec<OmittedStep>,
+    /// The result of each assertion.
+    pub assertions: Vec<AssertionResult>,
 }
 
 /// Executes the steps of one timeline.
 pub struct Player {
     setup: PlayerSetup,
     schedule: Schedule<BegunFault>,
+    began_at: u64,
     /// The admin requests, each with its step and its time.
     operations: Vec<(usize, u64, SentOperation)>,
     played: PlayedTimeline,
@@ -124,8 +130,9 @@ fn now() -> u64 {
 impl Player {
     /// Starts the timeline of a scenario now.
     pub fn new(setup: PlayerSetup, scenario: &Scenario) -> Self {
-        let schedule = Schedule::new(scenario, now());
-        Self { setup, schedule, operations: Vec::new(), played: PlayedTimeline::default() }
+        let began_at = now();
+        let schedule = Schedule::new(scenario, began_at);
+        Self { setup, schedule, began_at, operations: Vec::new(), played: PlayedTimeline::default() }
     }
 
     /// Executes the steps until the timeline ends, which `progress` may bring forward: see [`Schedule::is_over`].
@@ -133,8 +140,11 @@ impl Player {
     ///
     /// Do not cancel it: the schedule would forget the step in progress, and not report it as unfinished.
     pub async fn play(&mut self, progress: impl Fn() -> Option<ServiceProgress>, command: Option<&Shutdown>) {
+        let skew = POLLING_SKEW.as_nanos() as u64;
+        let mut monitor = AssertionMonitor::new(self.schedule.scenario(), self.began_at, skew);
         while !command.is_some_and(Shutdown::is_requested) {
             let at = now();
+            self.evaluate(&mut monitor);
             let ended = self.schedule.take_ended(at, &|measure| self.setup.measure(measure));
             self.end_faults(ended).await;
             for index in 0..self.schedule.steps().len() {
@@ -145,11 +155,23 @@ impl Player {
                 }
             }
             if self.schedule.is_over(at, progress()) {
+                self.evaluate(&mut monitor);
+                self.played.assertions = monitor.finish(now(), &|measure| self.setup.measure(measure));
                 return self.schedule.finish(now(), "the timeline");
             }
             time::sleep(PLAYER_TICK).await;
         }
         self.schedule.finish(now(), "the command");
+    }
+
+    /// Shows the assertions the steps since the last call, and the current values.
+    fn evaluate(&mut self, monitor: &mut AssertionMonitor) {
+        self.schedule.take_step_events().iter().for_each(|event| monitor.on_step(event));
+        monitor.observe(now(), ValueChange::Any, &|measure| self.setup.measure(measure));
+    }
+
+    fn note_action(&mut self, step: usize, nodes: &[i32]) {
+        self.schedule.note_action(step, now(), nodes.iter().copied().map(Host::Node).collect());
     }
 
     fn take_due(&mut self, index: usize, at: u64) -> Option<StepAction> {
@@ -199,11 +221,16 @@ impl Player {
                 (self.setup.log)("OPERATOR", &operation.to_string());
                 let operator = self.setup.operator.as_ref().ok_or("there is no admin client")?;
                 self.operations.push((index, now(), operator(operation)));
+                self.note_action(index, &[]);
                 Ok(())
             }
             StepAction::Restart(selector) => {
                 let nodes = self.setup.resolve(&selector).await?;
-                if self.setup.start(&nodes).await? { Ok(()) } else { Err("none of its nodes is down".into()) }
+                if !self.setup.start(&nodes).await? {
+                    return Err("none of its nodes is down".into());
+                }
+                self.note_action(index, &nodes);
+                Ok(())
             }
         }
     }
@@ -215,6 +242,7 @@ impl Player {
             service.note_fault(description);
         }
         (self.setup.log)("FAULT", description);
+        self.note_action(step, &fault.nodes);
         self.schedule.activate(step, fault, now(), &|measure| self.setup.measure(measure));
     }
 

@@ -89,16 +89,9 @@ class Recording {
     return merged;
   }
 
-  // Returns a replica's [time, id, high watermark, log end offset] over time. A replica reports both only when its
-  // high watermark changes, so the log's own events fill in what it appends and truncates in between.
+  // Returns a replica's [time, id, high watermark, log end offset] over time.
   offsetsOf(partition, id) {
-    const changes = (this.watermarks[partition] ?? []).filter((sample) => sample[1] === id);
-    for (const [at, node, , name, , , logEnd] of this.events) {
-      if (node === id && name === partition && Number.isInteger(logEnd)) changes.push([at, id, null, logEnd]);
-    }
-    let watermark = 0;
-    const complete = ([at, , mark, end]) => [at, id, (watermark = mark ?? Math.min(watermark, end)), end];
-    return changes.sort((one, other) => one[0] - other[0]).map(complete);
+    return (this.watermarks[partition] ?? []).filter((sample) => sample[1] === id);
   }
 
   // Returns the periods in which a partition's leader and ISR stay the same.

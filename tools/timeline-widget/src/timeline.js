@@ -185,19 +185,32 @@ class Timeline {
     }
   }
 
-  // Draws each message as an arrow, or with too many the number that each lane sends.
+  // Draws each message as an arrow, or with too many the number that each lane sends. A simulated run has its messages
+  // only for the times of its detail, and their numbers for all others.
   drawMessages() {
     const { plot, recording, rows, view } = this;
-    const { messages, apis } = recording;
+    const { messages, apis, traffic: { counts = [], interval = 0, detail } = {} } = recording;
     const visible = messages
       .slice(lowerBound(messages, view.from), lowerBound(messages, view.to))
       .filter(([, from, to, api]) => from !== to && rows.has(from) && rows.has(to) && this.apis.has(apis[api]));
-    if (visible.length <= Timeline.ARROWS_MAX) return visible.forEach((it) => this.drawArrow(it, visible.length < 60));
     const columns = new Map([...rows.keys()].map((id) => [id, []]));
     let most = 1;
-    for (const [at, from] of visible) {
-      const [counts, column] = [columns.get(from), Math.floor(plot.x(at) / 3)];
-      most = Math.max(most, (counts[column] = (counts[column] ?? 0) + 1));
+    const add = (from, column, count) => {
+      const counts = columns.get(from);
+      most = Math.max(most, (counts[column] = (counts[column] ?? 0) + count));
+    };
+    const columnOf = (at) => Math.floor(plot.x(clamp(at, view.from, view.to)) / 3);
+    if (visible.length <= Timeline.ARROWS_MAX) visible.forEach((it) => this.drawArrow(it, visible.length < 60));
+    else visible.forEach(([at, from]) => add(from, columnOf(at), 1));
+
+    const columnTime = plot.timeAt(3) - plot.timeAt(0);
+    const summarized = counts.slice(lowerBound(counts, view.from - interval), lowerBound(counts, view.to));
+    for (const [at, from, , count] of summarized.filter(([, from, api]) => rows.has(from) && this.apis.has(apis[api]))) {
+      const first = columnOf(at);
+      for (let column = first; column < Math.max(first + 1, columnOf(at + interval)); column++) {
+        const time = plot.timeAt(column * 3);
+        if (time < detail.from || time > detail.to) add(from, column, count * Math.min(1, columnTime / interval));
+      }
     }
     columns.forEach((counts, id) => {
       counts.forEach((count, column) => {

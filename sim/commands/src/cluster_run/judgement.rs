@@ -112,7 +112,9 @@ pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: &Play
     {
         failure.name = PROGRAM_FAILURE.into();
     }
-    RunOutcome { faults: played.timeline.faults.clone(), ..judged }
+    judged.faults.clone_from(&played.timeline.faults);
+    judged.set_assertions(played.timeline.assertions.clone(), scenario);
+    judged
 }
 
 /// Returns the outcomes of each topic's records, for a history without transactions. The outcomes that do not count or

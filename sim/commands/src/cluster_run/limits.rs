@@ -1,11 +1,13 @@
 //! Pure. The parts of a scenario that real processes cannot play, or play differently.
 
 use sim::scenario::{
-    ClientSplit, ClusterSpec, Defaults, NodeSelector, Scenario, StepAction, StepFault, TimelineStep, WorkloadKind,
-    condition::{Measure, StepCondition},
+    AdminOperation, ClientSplit, ClusterSpec, Defaults, NodeSelector, Scenario, StepAction, StepFault, TimelineStep,
+    WorkloadKind,
+    assertion::Assertion,
+    condition::{ClusterValue, Condition, Measure},
     fault::{FaultKind, real::ProcessFault},
 };
-use supervisor::KafkaInstallation;
+use supervisor::{KafkaInstallation, ObservedCluster};
 
 /// Checks that a scenario can run on real processes, and returns notes on what differs from a simulated run. With
 /// `has_program`, each client is a process.
@@ -29,7 +31,8 @@ pub fn check(scenario: &Scenario, is_kafka: bool, has_program: bool) -> Result<V
     ];
     let of_cluster = of_cluster.into_iter().find_map(|(is_set, what)| is_set.then(|| what.to_owned()));
     let of_steps = || scenario.timeline.iter().find_map(|step| unsupported_part(scenario, step, has_program));
-    if let Some(what) = of_cluster.or_else(of_steps) {
+    let of_assertions = || scenario.assertions.iter().find_map(|assertion| unsupported_assertion(scenario, assertion));
+    if let Some(what) = of_cluster.or_else(of_steps).or_else(of_assertions) {
         return Err(format!("{what} is not supported on real processes: use `gregor sim run`"));
     }
     let is_simple = |kind| matches!(kind, WorkloadKind::Produce | WorkloadKind::Consume | WorkloadKind::Group);
@@ -65,14 +68,30 @@ pub fn check(scenario: &Scenario, is_kafka: bool, has_program: bool) -> Result<V
     Ok(notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()).collect())
 }
 
+/// Returns whether no request shows the value of a measure.
+fn is_hidden(scenario: &Scenario, measure: &Measure) -> bool {
+    // The metadata does not say which replicas a reassignment adds.
+    let reassigns = || scenario.operations().any(|operation| matches!(operation, AdminOperation::Reassign(..)));
+    let is_ambiguous = *measure == Measure::Cluster(ClusterValue::UnderReplicatedPartitions) && reassigns();
+    is_ambiguous || !(ObservedCluster::shows(measure) || (scenario.service().is_some() && measure.counts_messages()))
+}
+
+/// Names the part of an assertion that needs the simulator.
+fn unsupported_assertion(scenario: &Scenario, assertion: &Assertion) -> Option<String> {
+    if !assertion.command.is_empty() {
+        return Some("the key 'command' of an assertion".into());
+    }
+    assertion
+        .measures()
+        .find(|measure| is_hidden(scenario, measure))
+        .map(|measure| format!("an assertion about {measure}"))
+}
+
 /// Names the part of a step that needs the simulator.
 fn unsupported_part(scenario: &Scenario, step: &TimelineStep, has_program: bool) -> Option<String> {
-    // No request shows this role, or the other measures.
+    // No request shows this role.
     let hidden_role = NodeSelector::TransactionCoordinator;
-    let is_hidden = |condition: &StepCondition| match &condition.measure {
-        Measure::HighWatermark(_) | Measure::LeaderEpoch(_) | Measure::Isr(_) => false,
-        measure => scenario.service().is_none() || !measure.counts_messages(),
-    };
+    let is_hidden = |condition: &Condition| condition.measures().any(|measure| is_hidden(scenario, measure));
     let is_supported = |fault: &StepFault| match ProcessFault::of(fault.kind) {
         Some(ProcessFault::Client(effect)) => {
             (has_program || !effect.needs_process()) && matches!(fault.node, NodeSelector::Client(_))
@@ -125,6 +144,17 @@ mod tests {
         ] {
             let error = check_with(&format!("timeline = [{{ at = '1s', node = 1, {keys} }}]"), false).unwrap_err();
             assert!(error.starts_with(&format!("{named} is not supported")), "{error}");
+        }
+    }
+
+    #[test]
+    fn assertion_is_rejected_by_name_when_polling_does_not_show_its_value() {
+        assert!(check_with("assert = [{ always = 'isr(a) >= 2 and leader(a-0) != none' }]", true).is_ok());
+        for (keys, named) in
+            [("always = 'brokers >= 2'", "an assertion about brokers"), ("command = ['cat']", "the key")]
+        {
+            let error = check_with(&format!("assert = [{{ {keys} }}]"), false).unwrap_err();
+            assert!(error.starts_with(named), "{error}");
         }
     }
 

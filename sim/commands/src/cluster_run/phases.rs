@@ -106,6 +106,8 @@ where
     F: Future<Output = Result<(), String>>,
 {
     let leader_changes = || nodes.monitor.observed().leader_changes(|topic| scenario.topic(topic).is_some());
+    let asserted = Vec::from_iter(scenario.assertions.iter().flat_map(|assertion| assertion.measures()));
+    nodes.monitor.poll_high_watermarks(&asserted, PHASE_TIMEOUT).await;
     let began_at = time::now().as_nanos();
     let changes_in_setup = leader_changes();
     let mut player = Player::new(nodes.clone(), scenario);

@@ -23,6 +23,11 @@ pub fn load_for_test(source: &str) -> Result<Scenario, CliError> {
     if let Some(step) = scenario.timeline.iter().find(|step| step.fault.is_some_and(FaultKind::hands_over)) {
         return Err(CliError::usage(format!("{source}: the command replaces the clients: remove the step '{step}'")));
     }
+    if !scenario.assertions.is_empty() {
+        return Err(CliError::usage(format!(
+            "{source}: only the command's exit code counts: remove the tables [[assert]]"
+        )));
+    }
     notes.extend(
         limits::check(&scenario, false, false).map_err(|message| CliError::usage(format!("{source}: {message}")))?,
     );

@@ -2,14 +2,14 @@
 
 use super::cli_error;
 use crate::progress::Progress;
+use analysis::batch::{
+    advice::{self, AdviceCase},
+    lagging_followers::{self, LaggingRun},
+    runner::CachingRunner,
+};
 use cli::output::CliError;
 use runtime::task::block_on_real;
 use sim::{
-    batch::{
-        advice::{self, AdviceCase},
-        lagging_followers::{self, LaggingRun},
-        runner::CachingRunner,
-    },
     run::RunOutcome,
     scenario::{Scenario, advice::Trial},
     search::token::SimJob,

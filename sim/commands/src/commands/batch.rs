@@ -10,20 +10,27 @@ use super::{
     runner::{self, RunCounter},
 };
 use crate::progress::Progress;
+use analysis::batch::{
+    advice::AdviceCase,
+    driver::{self, JobPlan, JobResult},
+    folder,
+    runner::CachingRunner,
+    selection::SelectedScenario,
+};
+use analysis::failure;
 use cli::output::{self, CliError, OutputFormat};
 use collections::SortedMap;
 use runtime::{task::block_on_real, time};
 use service_testing::jobs;
+use sim::time::SimTime;
 use sim::{
-    batch::{advice::AdviceCase, folder, runner::CachingRunner, selection::SelectedScenario},
     run::FailureKind,
     search::{
         coverage::{Coverage, MIN_RUNS, StateGrowth},
-        driver::{self, JobPlan, JobResult},
         token::{ReplayToken, SimJob},
     },
 };
-use std::path::PathBuf;
+use std::{path::PathBuf, rc::Rc};
 
 /// The exit code when nothing failed, but an open question remains or fewer runs finished than were requested.
 pub const EXIT_INCONCLUSIVE: u8 = 7;
@@ -72,6 +79,8 @@ pub struct BatchSpec<'a> {
     pub gives_advice: bool,
     /// Whether the results include the trace hash of every run.
     pub prints_hashes: bool,
+    /// Whether every scenario has a row in the table of outcomes.
+    pub is_verbose: bool,
 }
 
 impl<'a> BatchSpec<'a> {
@@ -87,6 +96,7 @@ impl<'a> BatchSpec<'a> {
             checks_coverage: false,
             gives_advice: false,
             prints_hashes: false,
+            is_verbose: false,
         }
     }
 
@@ -142,7 +152,11 @@ impl BatchArgs {
     ) -> Result<u8, CliError> {
         let files = self.open_files()?;
         let started_at = time::now();
-        let counter = RunCounter::start(spec.command.name(), spec.total, spec.deadline);
+        let counter = Rc::new(RunCounter::start(spec.command.name(), spec.total, spec.deadline));
+        let jobs = jobs.inspect({
+            let counter = counter.clone();
+            move |job| counter.add_running(job)
+        });
         let mut progress = driver::JobProgress::default();
         let mut growth = spec.command.has_random_faults().then(StateGrowth::default);
         let mut on_result = |done: &JobResult| {
@@ -151,6 +165,7 @@ impl BatchArgs {
                 growth.add(&done.outcome);
                 growth.total_and_recent().0
             });
+            counter.remove_running(&done.job);
             counter.update(&progress, states);
             // A long search may be cancelled before it reports.
             if spec.scenarios.is_empty() && done.has_failed() {
@@ -166,6 +181,7 @@ impl BatchArgs {
         drop(counter);
 
         let mut report = BatchReport::new(spec.command, spec.scenarios, all);
+        report.is_verbose = spec.is_verbose;
         // The results matter more than their directories.
         if let Err(error) = self.record_failures(&mut report, spec.parallel) {
             eprintln!("warning: {error}");
@@ -247,10 +263,10 @@ impl BatchArgs {
     fn record_failures(&self, report: &mut BatchReport<'_>, parallel: usize) -> Result<(), CliError> {
         let rerun = report.runs.iter().filter(|run| !run.has_service()).map(|run| &run.done.job);
         report.earlier_folders = folder::remove_superseded(&self.out, rerun).map_err(cli_error)?;
-        let mut folders = SortedMap::<SimJob, PathBuf>::new();
-        for job in worth_recording(report) {
-            let path = folder::free_path(&self.out, job, |path| folders.values().any(|taken| taken == path));
-            folders.insert(job.clone(), path);
+        let mut folders = SortedMap::<SimJob, (PathBuf, SimTime)>::new();
+        for JobResult { job, outcome, .. } in worth_recording(report) {
+            let path = folder::free_path(&self.out, job, |path| folders.values().any(|(taken, _)| taken == path));
+            folders.insert(job.clone(), (path, failure::focus(outcome)));
         }
         let plan = JobPlan::new(folders.keys().cloned().collect::<Vec<_>>(), parallel);
         for rerun in runner::execute("writing reports", JobPlan { folders: folders.clone(), ..plan })? {
@@ -260,8 +276,8 @@ impl BatchArgs {
                 eprintln!("warning: {} has no run directory: {}", run.describe(), failure.what);
                 continue;
             }
-            run.folder = folders.remove(&rerun.job);
-            run.done.outcome.violation_state.clone_from(&rerun.outcome.violation_state);
+            run.folder = folders.remove(&rerun.job).map(|(path, _)| path);
+            run.done.outcome.failure_state.clone_from(&rerun.outcome.failure_state);
             if run.done.outcome.has_hash() && rerun.outcome.hash != run.done.outcome.hash {
                 run.done.other_hash.get_or_insert(rerun.outcome.hash);
             }
@@ -344,17 +360,17 @@ fn record_advice(report: &BatchReport<'_>) -> Result<(), CliError> {
 }
 
 /// Returns the jobs that get a run directory. Each distinct failure gets one before any gets a second.
-fn worth_recording<'a>(report: &'a BatchReport<'_>) -> Vec<&'a SimJob> {
+fn worth_recording<'a>(report: &'a BatchReport<'_>) -> Vec<&'a JobResult> {
     let mut ranked = Vec::new();
     for runs in
         report.failures().into_iter().filter(|runs| runs[0].status() != results::ERROR && !runs[0].has_service())
     {
         let is_bug = runs[0].done.outcome.failure.as_ref().is_none_or(|failure| failure.kind == FailureKind::Violation);
         let most = if is_bug { FOLDERS_MAX } else { FOLDERS_PER_EXPECTATION_MAX };
-        ranked.extend(runs.into_iter().take(most).map(|run| &run.done.job).enumerate());
+        ranked.extend(runs.into_iter().take(most).map(|run| &run.done).enumerate());
     }
     ranked.sort_by_key(|(rank, _)| *rank);
-    ranked.into_iter().take(FOLDERS_MAX).map(|(_, job)| job).collect()
+    ranked.into_iter().take(FOLDERS_MAX).map(|(_, done)| done).collect()
 }
 
 /// Returns the exit code that the runs themselves give.

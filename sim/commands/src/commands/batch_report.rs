@@ -1,26 +1,26 @@
 //! Pure. The results of a batch of runs as text, Markdown and JSON.
 
-use super::results::{self, OutcomeTable, counted, escape_markdown, wrap};
+use super::{
+    checklist::{self, CheckedItem},
+    results::{self, OutcomeTable, counted, escape_markdown, wrap},
+};
+use analysis::{
+    batch::{self, driver::JobResult, folder, lagging_followers::LaggingRun, selection::SelectedScenario},
+    report::advice::{self, AdviceItem},
+};
+use analysis::{failure, state::format_failure_state};
 use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
 use serde_json::{Value, json};
 use sim::{
-    batch::{self, folder, lagging_followers::LaggingRun, selection::SelectedScenario},
     built_in,
     external::ServiceSummary,
-    report::{
-        advice::{self, AdviceItem},
-        state::format_violation_state,
-    },
     run::describe_checks,
     scenario::{
         advice::{ConfigChange, Trial},
         fault::FaultKind,
     },
-    search::{
-        driver::JobResult,
-        token::{ReplayToken, SWARM},
-    },
+    search::token::{ReplayToken, SWARM},
 };
 use std::path::{Path, PathBuf};
 
@@ -134,12 +134,12 @@ impl FinishedRun<'_> {
         self.done.other_hash.as_ref().map_or_else(|| results::verdict(&self.done.outcome), leak)
     }
 
-    /// Returns the verdict, the cause of each missed expectation, or else the open questions.
+    /// Returns the verdict, the causes of a failure, or else the open questions.
     pub fn explanation(&self) -> Vec<String> {
         let outcome = &self.done.outcome;
-        let missed = outcome.findings.iter().filter(|one| outcome.missed.iter().any(|miss| miss.name == one.outcome));
         // A service has its own explanation.
-        let missed = missed.filter(|_| !self.has_service());
+        let selected = self.selected.filter(|_| !self.has_service());
+        let missed = selected.into_iter().flat_map(|selected| failure::causes(&selected.scenario, outcome));
         let questions = results::question_paragraphs(outcome.failure.as_ref(), &outcome.questions);
         [self.verdict()].into_iter().chain(missed.map(results::paragraph)).chain(questions).collect()
     }
@@ -192,6 +192,7 @@ impl FinishedRun<'_> {
             "accounting": outcome.fates,
             "verdict": self.verdict(),
             "missed": outcome.missed,
+            "assertions": results::assertions_json(outcome),
             "findings": outcome.findings,
             "advice": advice::to_json(&self.trials),
             "questions": outcome.questions,
@@ -255,6 +256,8 @@ pub struct BatchReport<'a> {
     pub seconds: f64,
     /// The CPU time of the command itself, and of the runs for its reports and its advice, in seconds.
     pub further_cpu_seconds: f64,
+    /// Whether every scenario has a row in the table of outcomes.
+    pub is_verbose: bool,
 }
 
 impl<'a> BatchReport<'a> {
@@ -278,6 +281,7 @@ impl<'a> BatchReport<'a> {
             repeated: 0,
             seconds: 0.0,
             further_cpu_seconds: 0.0,
+            is_verbose: false,
         }
     }
 
@@ -324,23 +328,54 @@ impl<'a> BatchReport<'a> {
         first.selected.filter(|_| self.runs.iter().all(|run| run.name() == first.name()))
     }
 
-    /// Returns whether the table has a row for each variant, and not for each run.
-    fn is_aggregated(&self) -> bool {
-        self.is_sweep() || self.runs.len() > RUN_ROWS_MAX || self.variants().any(|runs| runs.len() > SEED_ROWS_MAX)
+    /// Returns whether the question about a variant is what its faults cost, which the table of outcomes answers.
+    fn asks_for_costs(&self, runs: &[FinishedRun<'_>]) -> bool {
+        let is_test = |it: &SelectedScenario| it.variant.is_none() && checklist::states_anything(&it.scenario);
+        self.is_sweep() || runs[0].has_service() || !runs[0].selected.is_some_and(is_test)
     }
 
-    fn table(&self) -> OutcomeTable {
+    /// Returns the runs of each variant that the table has.
+    fn tabulated(&self) -> impl Iterator<Item = &[FinishedRun<'a>]> {
+        self.variants().filter(|runs| self.is_verbose || self.asks_for_costs(runs))
+    }
+
+    /// Returns whether the table has a row for each variant, and not for each run.
+    fn is_aggregated(&self) -> bool {
+        let is_long = self.tabulated().flatten().count() > RUN_ROWS_MAX;
+        is_long || self.tabulated().any(|runs| self.is_sweep() || runs.len() > SEED_ROWS_MAX)
+    }
+
+    /// Returns the status and the name of each variant that the table does not judge alone, and what was checked in it.
+    fn checklists(&self) -> Vec<(&'static str, String, Vec<CheckedItem>)> {
+        let checklist = |runs: &[FinishedRun<'_>]| {
+            let scenario = &runs[0].selected?.scenario;
+            let outcomes = Vec::from_iter(runs.iter().map(|run| (run.done.job.seed, &run.done.outcome)));
+            let is_test = !self.asks_for_costs(runs);
+            let mut items = if is_test { checklist::of_outcomes(scenario, &outcomes) } else { Vec::new() };
+            items.extend(checklist::of_assertions(&outcomes));
+            let name = match runs {
+                [only] => only.describe(),
+                _ => Vec::from_iter(
+                    [runs[0].name()].into_iter().chain(runs[0].variant()).chain([&*counted(runs.len(), "seed")]),
+                )
+                .join(", "),
+            };
+            (is_test || !items.is_empty()).then(|| (worst_status(runs), name, items))
+        };
+        self.variants().filter_map(checklist).collect()
+    }
+
+    fn table(&self) -> Option<OutcomeTable> {
+        self.tabulated().next()?;
         let by_variant = self.only_scenario().is_some_and(|selected| selected.variant.is_some());
         let row = |runs: &[FinishedRun<'_>]| {
             let name = (!by_variant).then(|| runs[0].name());
             let label = name.into_iter().chain(runs[0].variant()).collect::<Vec<_>>().join(" ");
-            let has = |status: &&str| runs.iter().any(|run| run.status() == *status);
-            let worst_first = [results::BUG, results::ERROR, results::FAIL, results::INCONCLUSIVE];
-            let status = worst_first.into_iter().find(has).unwrap_or(results::OK);
-            (label, batch::worst(runs.iter().map(|run| run.done.outcome.outcomes)), status)
+            (label, batch::worst(runs.iter().map(|run| run.done.outcome.outcomes)), worst_status(runs))
         };
         let is_aggregated = self.is_aggregated();
-        let groups: Vec<_> = if is_aggregated { self.variants().collect() } else { self.runs.chunks(1).collect() };
+        let groups: Vec<_> =
+            self.tabulated().flat_map(|runs| runs.chunks(if is_aggregated { runs.len() } else { 1 })).collect();
         let rows: Vec<_> = groups.iter().copied().map(row).collect();
         let table = OutcomeTable::new(if by_variant { "VARIANT" } else { "SCENARIO" }, &rows);
         let worst_by_scope = |runs: &&[FinishedRun<'_>]| {
@@ -354,11 +389,11 @@ impl<'a> BatchReport<'a> {
         };
         let scoped: Vec<_> = groups.iter().map(worst_by_scope).collect();
         if !is_aggregated {
-            let seeds = self.runs.iter().map(|run| run.done.job.seed.to_string());
-            return table.with_column("SEED", seeds.collect()).with_scopes(&scoped);
+            let seeds = groups.iter().map(|runs| runs[0].done.job.seed.to_string());
+            return Some(table.with_column("SEED", seeds.collect()).with_scopes(&scoped));
         }
         let passed = |runs: &&[FinishedRun<'_>]| format!("{}/{}", with_status(runs, results::OK), runs.len());
-        table.with_column("PASSED", groups.iter().map(passed).collect()).with_scopes(&scoped)
+        Some(table.with_column("PASSED", groups.iter().map(passed).collect()).with_scopes(&scoped))
     }
 
     /// Returns the sentences that name the defaults of the runs, and their caveats. One that holds for only some runs
@@ -480,13 +515,27 @@ impl<'a> BatchReport<'a> {
             0 => String::new(),
             count => format!(", {count} inconclusive"),
         };
-        format!("{}, {} failed{inconclusive}, {faults} injected", counted(self.runs.len(), "run"), failed(&self.runs))
+        let mut names =
+            Vec::from_iter(self.runs.iter().filter(|run| run.done.has_failed()).map(|run| run.name().to_owned()));
+        names.dedup();
+        let is_named = !names.is_empty() && self.runs.iter().any(|run| run.name() != names[0]);
+        let names = if is_named { format!(" ({})", listed(names)) } else { String::new() };
+        let passed = with_status(&self.runs, results::OK);
+        format!("{passed} passed, {} failed{names}{inconclusive}, {faults} injected", failed(&self.runs))
     }
 
     /// Formats the results for a terminal.
     pub fn text(&self) -> String {
         let mut text = self.only_scenario().map_or(String::new(), |only| wrap(&only.scenario.title, "") + "\n");
-        text += &self.table().text();
+        let checklists = self.checklists();
+        for (status, name, items) in &checklists {
+            text += &format!("{status:<4}  {name}\n");
+            text.extend(items.iter().map(CheckedItem::text));
+        }
+        if !checklists.is_empty() {
+            text.push('\n');
+        }
+        text.extend(self.table().map(|table| table.text()));
         if self.is_aggregated() {
             text.push_str(&wrap(WORST_VALUES, ""));
         }
@@ -496,7 +545,8 @@ impl<'a> BatchReport<'a> {
             text.extend(runs[0].explanation().iter().map(|paragraph| wrap(paragraph, "  ")));
             let mutant = results::mutant_lines(runs[0].done.job.mutant.as_deref());
             text.extend(mutant.iter().map(|line| format!("  {line}\n")));
-            text += &format_violation_state(&runs[0].done.outcome.violation_state, "  ");
+            text += &results::what_led_there(&runs[0].done.outcome, "  ");
+            text += &format_failure_state(runs[0].done.outcome.failure_state.as_deref(), "  ");
             text.extend(runs[0].advice().iter().map(AdviceItem::text));
             text += &results::service_explanation(runs[0].done.outcome.service.as_ref(), "  ");
             text.extend(runs[0].replay_command().map(|command| format!("  replay: {command}\n")));
@@ -554,10 +604,18 @@ impl<'a> BatchReport<'a> {
 
     /// Formats the results for the page of a CI job. Empty lines separate them from other contents of the file.
     pub fn markdown(&self) -> String {
-        let mut text = format!("\n### gregor sim {}: {}\n\n", self.command.name(), self.totals());
+        let mut text = format!("\n### gregor sim {}: {}\n\n", self.command.name(), escape_markdown(&self.totals()));
         text.extend(self.only_scenario().map(|only| escape_markdown(&only.scenario.title) + "\n\n"));
         text.extend(self.problems.iter().map(|problem| format!("**FAIL:** {}\n\n", escape_markdown(problem))));
-        text += &(self.table().markdown() + "\n");
+        let checklists = self.checklists();
+        for (status, name, items) in &checklists {
+            text += &format!("- **{status}** {}\n", escape_markdown(name));
+            text.extend(items.iter().map(CheckedItem::markdown));
+        }
+        if !checklists.is_empty() {
+            text.push('\n');
+        }
+        text.extend(self.table().map(|table| table.markdown() + "\n"));
         if self.is_aggregated() {
             text.push_str(&format!("{WORST_VALUES}\n\n"));
         }
@@ -565,9 +623,11 @@ impl<'a> BatchReport<'a> {
             text += &format!("#### {} {}\n\n", runs[0].status(), escape_markdown(&describe_runs(&runs)));
             text.extend(runs[0].explanation().iter().map(|paragraph| escape_markdown(paragraph) + "\n\n"));
             text.extend(runs[0].advice().iter().map(|item| item.markdown() + "\n"));
-            let of_service = results::service_explanation(runs[0].done.outcome.service.as_ref(), "    ");
-            if !of_service.is_empty() {
-                text.push_str(&(of_service + "\n"));
+            let outcome = &runs[0].done.outcome;
+            let verbatim = results::what_led_there(outcome, "    ")
+                + &results::service_explanation(outcome.service.as_ref(), "    ");
+            if !verbatim.is_empty() {
+                text.push_str(&(verbatim + "\n"));
             }
             let command = match runs[0].downloaded_folder() {
                 Some(path) => Some(format!("gregor sim replay {}", results::quoted(&path))),
@@ -632,6 +692,11 @@ fn how_to_replay() -> String {
         "To replay a run, use {build}, and download this job's `{runs}` to `{DOWNLOADS}/{runs}`. With the job of \
          `gregor sim init`, write `gh run download RUN_ID --name {runs} --dir {DOWNLOADS}`.\n\n"
     )
+}
+
+fn worst_status(runs: &[FinishedRun<'_>]) -> &'static str {
+    let worst_first = [results::BUG, results::ERROR, results::FAIL, results::INCONCLUSIVE];
+    worst_first.into_iter().find(|status| with_status(runs, status) > 0).unwrap_or(results::OK)
 }
 
 fn with_status(runs: &[FinishedRun<'_>], status: &str) -> usize {

@@ -4,6 +4,7 @@ mod change;
 mod page_files;
 
 use super::{EXIT_INTERNAL_ERROR, advice, batch::EXIT_INCONCLUSIVE, cli_error, parallel, results, runner::RunCounter};
+use analysis::batch::{driver::JobProgress, folder};
 use change::{BaselineArgs, RehearsalArgs};
 use cli::{
     BootstrapArgs, Dependency, Intent,
@@ -15,11 +16,7 @@ use deployment_check::{
 };
 use page_files::PageArgs;
 use runtime::task::block_on_real;
-use sim::{
-    batch::folder,
-    scenario::{Defaults, KafkaVersion, Library, TimeSpan, open_question::Waiver},
-    search::driver::JobProgress,
-};
+use sim::scenario::{Defaults, KafkaVersion, Library, TimeSpan, open_question::Waiver};
 use std::{path::PathBuf, process::ExitCode};
 
 /// The options that `-h` shows, by the names of their fields. `--help` shows all.

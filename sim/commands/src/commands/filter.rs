@@ -1,9 +1,10 @@
 //! The options with which `gregor sim replay` and `gregor sim show` limit what they print.
 
-use cli::output::CliError;
+use analysis::{run_history, state::SelectedState};
+use cli::output::{self, CliError};
 use collections::SortedSet;
 use sim::{
-    recording::{RecordedEvent, RecordingEntry, filter::RunFilter, names::HostNames},
+    recording::{RecordedEvent, RecordingEntry, filter::RunFilter, names::HostNames, used_partitions},
     scenario::TimeSpan,
 };
 
@@ -28,6 +29,22 @@ pub struct FilterArgs {
     /// Print nothing from after this time in the timeline
     #[arg(long, value_name = "TIME", value_parser = seconds, allow_hyphen_values = true)]
     to_time: Option<f64>,
+}
+
+/// Prints the state at a time as one JSON document, or else the history as JSON lines.
+pub fn print_json(
+    entries: &[RecordingEntry],
+    names: &HostNames,
+    filter: &RunFilter,
+    at: Option<f64>,
+) -> Result<(), CliError> {
+    match at {
+        Some(at) => output::print_json(&SelectedState::at(entries, at, filter).map_err(CliError::usage)?.json()),
+        None => {
+            print!("{}", String::from_utf8_lossy(&run_history::json_lines(entries, names, filter)));
+            Ok(())
+        }
+    }
 }
 
 impl FilterArgs {
@@ -57,19 +74,14 @@ impl FilterArgs {
 ///
 /// Fails if no entry of the recording concerns one of them.
 pub fn check_names(filter: &RunFilter, entries: &[RecordingEntry]) -> Result<(), CliError> {
-    let mut partitions = SortedSet::new();
-    let mut groups = SortedSet::new();
-    for entry in entries {
-        match &entry.what {
-            RecordedEvent::Committed { partition, .. } => partitions.extend([partition]),
-            RecordedEvent::Observed { group, .. } => groups.extend(group),
-            _ => {}
-        }
-    }
-
+    let group_of = |entry: &RecordingEntry| match &entry.what {
+        RecordedEvent::Observed { group, .. } => group.clone(),
+        _ => None,
+    };
+    let (partitions, groups) = (used_partitions(entries), SortedSet::from_iter(entries.iter().filter_map(group_of)));
     for (kind, name, known) in [("partition", &filter.partition, partitions), ("group", &filter.group, groups)] {
-        if let Some(name) = name.as_ref().filter(|name| !known.contains(name)) {
-            let mut known: Vec<String> = known.into_iter().cloned().collect();
+        if let Some(name) = name.as_ref().filter(|name| !known.contains(*name)) {
+            let mut known: Vec<String> = known.into_iter().collect();
             known.sort_by_key(|name| name.starts_with("__"));
             return Err(unknown(kind, name, &known));
         }

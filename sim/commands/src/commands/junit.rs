@@ -37,6 +37,7 @@ fn test_case(run: &FinishedRun<'_>) -> TestCase {
         lines.push(format!("{}: {}", name.key(), name.format(value)));
     }
     case.add_property(("faults_injected", outcome.faults_injected().to_string().as_str()));
+    lines.extend(outcome.assertions.iter().map(|result| format!("assert {result}")));
     lines.extend(outcome.findings.iter().map(results::paragraph));
     lines.extend(outcome.omission_sentences().iter().map(|step| format!("omitted: {step}")));
     lines.extend(outcome.caveat_sentences());
@@ -70,6 +71,9 @@ fn status(run: &FinishedRun<'_>) -> TestCaseStatus {
         _ if run.done.other_hash.is_some() => (NonSuccessKind::Failure, "not deterministic".into()),
         None => return inconclusive(run).unwrap_or_else(TestCaseStatus::success),
         Some(failure) => match failure.kind {
+            FailureKind::Expectation if run.done.outcome.failed_assertion().is_some() => {
+                (NonSuccessKind::Failure, failure.name.clone())
+            }
             FailureKind::Violation => (NonSuccessKind::Failure, format!("violation: {}", failure.name)),
             FailureKind::Expectation => (NonSuccessKind::Failure, format!("expectation: {}", failure.name)),
             FailureKind::Service => (NonSuccessKind::Failure, format!("service: {}", failure.name)),
@@ -81,7 +85,8 @@ fn status(run: &FinishedRun<'_>) -> TestCaseStatus {
     let of_service = results::service_explanation(run.done.outcome.service.as_ref(), "");
     let replay = run.replay_command().map_or(String::new(), |command| format!("replay: {command}\n"));
     let advice: String = run.advice().iter().map(|item| item.text()).collect();
-    let description = format!("{explanation}\n{advice}{of_service}{replay}\n{events}");
+    let led_there = results::what_led_there(&run.done.outcome, "");
+    let description = format!("{explanation}\n{led_there}{advice}{of_service}{replay}\n{events}");
     let mut status = TestCaseStatus::non_success(kind);
     status.set_type(name).set_message(run.verdict()).set_description(description);
     status
@@ -96,7 +101,7 @@ mod tests {
         },
         *,
     };
-    use sim::search::driver::JobResult;
+    use analysis::batch::driver::JobResult;
 
     #[test]
     fn junit_xml_has_outcomes_of_every_run_and_escapes_special_characters() {

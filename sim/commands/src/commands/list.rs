@@ -1,10 +1,10 @@
 //! `gregor sim list`: the names that a user can write in a scenario or on the command line.
 
+use analysis::batch::driver;
 use cli::output::{self, CliError, OutputFormat};
 use sim::{
     built_in,
     scenario::{fault::FaultKind, schema},
-    search::driver,
 };
 use std::process::ExitCode;
 

@@ -1,9 +1,9 @@
 //! The files that options such as `--junit` name.
 
 use super::cli_error;
+use analysis::batch::folder::unwritable;
 use cli::output::CliError;
 use runtime::disk::Disk;
-use sim::batch::folder::unwritable;
 use std::{
     fs::{File, OpenOptions},
     io::Write,

@@ -4,17 +4,15 @@ use super::{
     EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, cli_error, parallel, replay::RunLocator, results, runner,
     shrink::MINIMIZED,
 };
+use analysis::batch::{
+    driver::{self, JobPlan},
+    folder, repin,
+    runner::ScenarioRunner,
+    saving,
+};
 use cli::output::CliError;
 use runtime::task::block_on_real;
-use sim::{
-    batch::{folder, runner::ScenarioRunner, saving},
-    run::FailureKind,
-    search::{
-        driver::{self, JobPlan},
-        repin,
-        token::SimJob,
-    },
-};
+use sim::{run::FailureKind, search::token::SimJob};
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,

@@ -2,32 +2,33 @@
 
 use super::{
     EXIT_NOT_DETERMINISTIC, cli_error,
-    filter::{FilterArgs, check_names, seconds},
+    filter::{FilterArgs, check_names, print_json, seconds},
     results, seed_number,
 };
 use crate::progress::Progress;
+use analysis::{
+    batch::{driver, folder, saving, selection::ScenarioSelection},
+    event_log::format_event_log,
+    report::{advice::AdviceItem, summary::RunSummary},
+    trace::{self, TraceLine},
+};
+use analysis::{check_command, failure, state::SelectedState};
 use cli::{
     logging::{self, LogFormat},
-    output::CliError,
+    output::{CliError, OutputFormat},
 };
 use service_testing::jobs;
 use sim::{
-    batch::{folder, saving, selection::ScenarioSelection},
     built_in::{self, Platform},
-    event_log::format_event_log,
     mutants,
-    recording::capture::CaptureOptions,
-    recording::names::HostNames,
-    report::{advice::AdviceItem, state::format_state_at, summary::RunSummary},
+    recording::{capture::CaptureOptions, names::HostNames},
     run::{RunFailure, RunOptions, RunOutcome},
     scenario::{Scenario, Variant},
-    search::{
-        driver,
-        token::{self, ReplayToken, ScenarioSource, SimJob},
-    },
-    trace::{self, TraceLine},
+    search::token::{self, ReplayToken, ScenarioSource, SimJob},
 };
+use sim::{scenario::assertion::AssertionResult, time::SimTime};
 use std::{
+    ops::Range,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -63,6 +64,8 @@ pub struct LocatedRun {
     recorded_hash: Option<String>,
     /// The failure that a run directory has recorded.
     pub recorded_failure: Option<RunFailure>,
+    /// The results of the assertions that a run directory has recorded.
+    recorded_assertions: Vec<AssertionResult>,
     /// The target and the compiler that a run directory has recorded, in words, if this build has others.
     other_platform: Option<String>,
     /// Whether the code or the scenario has changed since the run.
@@ -122,6 +125,7 @@ impl LocatedRun {
             variant,
             recorded_hash: None,
             recorded_failure: None,
+            recorded_assertions: Vec::new(),
             other_platform: None,
             has_changed: false,
             is_edited: false,
@@ -170,6 +174,19 @@ impl LocatedRun {
             None => "It is not deterministic, which is a bug in gregor.".into(),
         };
         eprint!("{}", results::wrap(&format!("warning: the run differs from the recorded one. {reason}"), ""));
+    }
+
+    /// Gives a repetition the results of its commands. A run directory may be from anywhere, so its commands are not
+    /// executed: the same run keeps the recorded results.
+    fn add_command_results(&self, outcome: &mut RunOutcome) {
+        let scenario = &self.variant.scenario;
+        match &self.recorded_hash {
+            None => check_command::execute_all(scenario, outcome),
+            Some(hash) if *hash == outcome.hash && !self.is_edited => {
+                check_command::repeat_results(scenario, outcome, &self.recorded_assertions);
+            }
+            Some(_) => {}
+        }
     }
 
     /// Returns what a further run with lagging followers loses, if the outcome of this one calls for it.
@@ -235,6 +252,7 @@ fn from_directory(path: &Path) -> Result<LocatedRun, CliError> {
     run.variant.name = summary.variant;
     run.recorded_hash = Some(summary.hash);
     run.recorded_failure = summary.failure;
+    run.recorded_assertions = summary.assertions;
     Ok(run)
 }
 
@@ -269,6 +287,9 @@ pub struct ReplayArgs {
     at: Option<f64>,
     #[command(flatten)]
     filter: FilterArgs,
+    /// Output format; `json` prints the history as JSON lines, or with --at the state as one document
+    #[arg(short, long, value_enum, default_value = "table", conflicts_with_all = ["trace", "out"])]
+    output: OutputFormat,
     /// Also write the run's report, event log and scenario to this directory, even if the run passes
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -303,17 +324,26 @@ impl ReplayArgs {
         progress.set(format!("simulating {} of {}", run.variant.scenario.duration, run.source));
         let log_format = logging::enabled_format();
         let capture = CaptureOptions { traffic: self.trace, logs: log_format.is_some() };
-        // Only a full recording has the state, which a violation prints.
-        let options = RunOptions { capture, record: true, ..RunOptions::default() };
-        let outcome = match recording.clone() {
+        let play = |options| match recording.clone() {
             Some(recording) => service_testing::replay(&run.variant.scenario, run.job.seed, recording, options),
             None => driver::run_in_process(&run.job, &run.variant.scenario, options),
         };
+        let detail = if self.trace { SimTime::START..SimTime::NEVER } else { Range::default() };
+        let mut outcome = play(RunOptions { capture, record: true, detail, ..RunOptions::default() });
+        run.add_command_results(&mut outcome);
+        if self.out.is_some() && !self.trace {
+            outcome.recorded = play(driver::recording_options(failure::focus(&outcome))).recorded;
+        }
         drop(progress);
         check_names(&filter, &outcome.recorded)?;
+        if self.output == OutputFormat::Json {
+            run.warn_if_different(&outcome);
+            print_json(&outcome.recorded, &names, &filter, self.at)?;
+            exit(&outcome, false);
+        }
         let account = match self.at {
             _ if self.trace => String::new(),
-            Some(at) => format_state_at(&outcome.recorded, at, &filter).map_err(CliError::usage)?,
+            Some(at) => SelectedState::at(&outcome.recorded, at, &filter).map_err(CliError::usage)?.text(),
             None => format_event_log(&outcome.recorded, &names, &filter),
         };
         let summary = RunSummary { source: run.source.clone(), ..RunSummary::of(&run.job, &run.variant, &outcome) };
@@ -352,16 +382,22 @@ impl ReplayArgs {
             folder::add_advice(path, further.as_slice()).map_err(cli_error)?;
             println!("report: {}", path.join(folder::REPORT).display());
         }
-        let code = if is_leak {
-            EXIT_NOT_DETERMINISTIC
-        } else if outcome.is_inconclusive() {
-            super::batch::EXIT_INCONCLUSIVE
-        } else {
-            u8::from(outcome.failure.is_some())
-        };
-        // Exit directly, because a failed run does not clean up its tasks.
-        std::process::exit(i32::from(code))
+        exit(&outcome, is_leak)
     }
+}
+
+/// Exits directly, because a failed run does not clean up its tasks.
+fn exit(outcome: &RunOutcome, is_leak: bool) -> ! {
+    let code = if is_leak {
+        EXIT_NOT_DETERMINISTIC
+    } else if driver::process_failure(outcome).is_some() {
+        super::EXIT_INTERNAL_ERROR
+    } else if outcome.is_inconclusive() {
+        super::batch::EXIT_INCONCLUSIVE
+    } else {
+        u8::from(outcome.failure.is_some())
+    };
+    std::process::exit(i32::from(code))
 }
 
 /// Prints the trace to standard output and, in the same order, the log lines to standard error.

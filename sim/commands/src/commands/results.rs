@@ -1,20 +1,23 @@
 //! Pure. Formats the results of runs for people: the table of outcomes, verdicts and findings.
 
 pub use administration::shell::quote as quoted;
+pub use analysis::report::text::{
+    BUG, ERROR, FAIL, INCONCLUSIVE, OK, escape_markdown, paragraph, status, verdict, wrap,
+};
 pub use protocol::wording::counted;
-pub use sim::report::text::{BUG, ERROR, FAIL, INCONCLUSIVE, OK, escape_markdown, paragraph, status, verdict, wrap};
 
+use super::checklist::{self, CheckedItem};
 use administration::shell::option;
+use analysis::report::{
+    describe_mutant,
+    summary::RunSummary,
+    text::{WIDTH, lines_within},
+};
+use analysis::state::format_failure_state;
 use history::outcomes::{OutcomeName, Outcomes, Scope};
+use sim::scenario::assertion::{AssertionResult, AssertionVerdict};
 use sim::{
     external::ServiceSummary,
-    recording::cluster_state::TableId,
-    report::{
-        describe_mutant,
-        state::format_violation_state,
-        summary::RunSummary,
-        text::{WIDTH, lines_within},
-    },
     run::{FailureKind, RunFailure, RunOutcome},
     scenario::open_question::RunQuestions,
 };
@@ -39,6 +42,9 @@ pub fn question_paragraphs(failure: Option<&RunFailure>, questions: &RunQuestion
 
 /// Returns what a run with this failure does, as a predicate: `misses the expectation for 'lost'`.
 pub fn describe_failure(RunFailure { kind, name, .. }: &RunFailure) -> String {
+    if let Some(assertion) = name.strip_prefix(AssertionResult::FAILURE_PREFIX) {
+        return format!("fails the assertion '{assertion}'");
+    }
     match kind {
         FailureKind::Violation => format!("finds the bug '{name}'"),
         FailureKind::Expectation => format!("misses the expectation for '{name}'"),
@@ -70,8 +76,9 @@ pub fn mutant_lines(mutant: Option<&str>) -> Vec<String> {
 
 /// Formats the outcomes, the verdict and all findings of one run.
 pub fn single_run(run: &RunSummary) -> String {
-    let is_open =
-        !run.questions.open.is_empty() || run.service.as_ref().is_some_and(|summary| summary.pending.is_some());
+    let is_open = !run.questions.open.is_empty()
+        || run.service.as_ref().is_some_and(|summary| summary.pending.is_some())
+        || run.assertions.iter().any(|result| result.verdict == AssertionVerdict::NotRun);
     let status = if run.failure.is_none() && is_open { INCONCLUSIVE } else { status(run.failure.as_ref()) };
     let row = (run.seed.to_string(), run.outcomes, status);
     let findings: String = match &run.service {
@@ -86,26 +93,49 @@ pub fn single_run(run: &RunSummary) -> String {
         .map(|caveat| wrap(caveat, ""))
         .collect();
     let checked = run.checked.as_ref().map(|sentence| wrap(sentence, "")).unwrap_or_default();
-    let state = format_violation_state(&run.violation_state, "");
+    let state = format_failure_state(run.failure_state.as_deref(), "");
+    let outcome =
+        RunOutcome { assertions: run.assertions.clone(), failure: run.failure.clone(), ..RunOutcome::default() };
+    let assertions = String::from_iter(checklist::of_assertions(&[(run.seed, &outcome)]).iter().map(CheckedItem::text));
+    let printed = what_led_there(&outcome, "");
     let table = OutcomeTable::new("SEED", &[row]).with_scopes(std::slice::from_ref(&run.scoped));
-    format!("{}\n{}{state}{findings}{caveats}{checked}", table.text(), wrap(&run.verdict, ""))
+    format!("{}\n{}{assertions}{printed}{state}{findings}{caveats}{checked}", table.text(), wrap(&run.verdict, ""))
 }
 
-/// Returns a line with the command that prints the requests before a violation, or nothing for any other result.
-/// `argument` names the run.
+/// Returns a line with the command that prints the requests before a violation or a failed assertion, or nothing
+/// for any other result. `argument` names the run.
 pub fn trace_command(run: &RunSummary, argument: &str) -> String {
-    let Some(failure) = run.failure.as_ref().filter(|failure| failure.kind == FailureKind::Violation) else {
-        return String::new();
-    };
-    let ids = || run.violation_state.iter().map(|table| &table.id);
-    let group = ids().find_map(|id| if let TableId::Group(group) = id { Some(group) } else { None });
-    let partition = ids().find_map(|id| if let TableId::Partition(name) = id { Some(name) } else { None });
-    let filter = match (group, partition) {
+    let (Some(failure), Some(subject)) = (&run.failure, &run.subject) else { return String::new() };
+    let filter = match (subject.groups.first(), subject.partitions.first()) {
         (Some(group), _) => format!(" {}", option("--group", group)),
         (None, Some(partition)) => format!(" {}", option("--topic-partition", partition)),
         (None, None) => String::new(),
     };
     format!("trace:  gregor sim replay {} --trace --at {:.3}s{filter}\n", quoted(argument), failure.at_seconds)
+}
+
+/// Formats what the command of a failed assertion has printed, or else the last events before that assertion failed.
+/// Each line starts with `indent`.
+pub fn what_led_there(outcome: &RunOutcome, indent: &str) -> String {
+    let is_cause = |result: &&AssertionResult| result.verdict != AssertionVerdict::Passed && result.output.len() > 1;
+    let (heading, lines) = match outcome.assertions.iter().find(is_cause) {
+        Some(result) => ("The last lines of the command:", Vec::from_iter(result.output.iter().map(String::as_str))),
+        None if outcome.failure_events.is_empty() => return String::new(),
+        None => ("The last faults and decisions before that:", outcome.failure_events.lines().collect()),
+    };
+    format!("{indent}{heading}\n") + &String::from_iter(lines.iter().map(|line| format!("{indent}  {line}\n")))
+}
+
+/// Returns the results of a run's assertions as JSON.
+pub fn assertions_json(outcome: &RunOutcome) -> Vec<serde_json::Value> {
+    let json =
+        |AssertionResult { assertion, verdict, observed, at_seconds, took_seconds, output, .. }: &AssertionResult| {
+            serde_json::json!({
+                "assertion": assertion, "verdict": verdict, "observed": observed, "at_seconds": at_seconds,
+                "took_seconds": took_seconds, "output": output,
+            })
+        };
+    outcome.assertions.iter().map(json).collect()
 }
 
 /// Formats the explanation of a service's failure, with the headings in a column. Each line starts with `indent`.

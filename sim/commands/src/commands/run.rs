@@ -5,21 +5,19 @@ use super::{
     batch_report::BatchCommand,
     cli_error, results, seed_count,
 };
+use analysis::batch::selection::{ScenarioSelection, SelectedScenario};
 use cli::output::CliError;
 use collections::SortedSet;
-use sim::{
-    batch::selection::{ScenarioSelection, SelectedScenario},
-    search::token::SimJob,
-};
+use sim::search::token::SimJob;
 use std::process::ExitCode;
 
 /// The arguments of `gregor sim run`.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  gregor sim run orders.toml\n  gregor sim run scenarios --junit junit.xml \
-                        --summary \"$GITHUB_STEP_SUMMARY\"\n  gregor sim run incidents/isolated-leader\n\nA row ends \
-                        with:\n  ok     every outcome is as expected\n  FAIL   an expectation was missed, or a step \
-                        did not happen\n  BUG    gregor violated an invariant\n  ERROR  the run's process died or \
-                        reached its time limit")]
+                        --summary \"$GITHUB_STEP_SUMMARY\"\n  gregor sim run incidents/isolated-leader\n\nThe results \
+                        are:\n  ok     every assertion held, and every outcome is as expected\n  FAIL   an assertion \
+                        or an expectation failed, or a step did not happen\n  BUG    gregor violated an invariant\n  \
+                        ERROR  the run's process, or the command of an assertion, died or reached its time limit")]
 pub struct SimRunArgs {
     /// Scenario files, directories of them, names from `gregor sim list --scenarios`, or groups of those such as
     /// incidents. In a directory, hidden files, run directories, target and node_modules are left out
@@ -38,7 +36,7 @@ pub struct SimRunArgs {
     /// Number of parallel processes (default: the number of CPU cores). Runs with a service always take turns
     #[arg(long, short, value_name = "COUNT")]
     jobs: Option<usize>,
-    /// List the keys of properties files that have no effect on a run, and why
+    /// Print all outcomes, and list the keys of properties files that have no effect on a run
     #[arg(long, short)]
     verbose: bool,
     #[command(flatten)]
@@ -58,6 +56,7 @@ impl SimRunArgs {
 
         let spec = BatchSpec {
             total: Some(jobs.count()),
+            is_verbose: self.verbose,
             gives_advice: !self.no_advice,
             ..BatchSpec::new(BatchCommand::Run, &selection.scenarios, self.jobs)
         };

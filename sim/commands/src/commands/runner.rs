@@ -1,9 +1,11 @@
 //! Shows the progress of runs in child processes.
 
 use crate::progress::Progress;
+use analysis::batch::driver::{self, JobPlan, JobProgress, JobResult};
+use analysis::batch::folder;
 use runtime::{task::block_on_real, time};
-use sim::search::driver::{self, JobPlan, JobProgress, JobResult};
-use std::{io, time::Duration};
+use sim::search::token::SimJob;
+use std::{cell::RefCell, io, time::Duration};
 
 /// A progress line that counts runs, and estimates the remaining time.
 pub struct RunCounter {
@@ -12,12 +14,17 @@ pub struct RunCounter {
     total: Option<usize>,
     started_at: time::Instant,
     deadline: Option<time::Instant>,
+    /// The counters in words.
+    counted: RefCell<String>,
+    /// The jobs that have started and not ended, the earliest first.
+    running: RefCell<Vec<SimJob>>,
 }
 
 impl RunCounter {
     /// Starts the line for a batch that ends after `total` runs or at the deadline, if those are known.
     pub fn start(label: &str, total: Option<usize>, deadline: Option<time::Instant>) -> Self {
-        let counter = Self { line: Progress::start(label), total, started_at: time::now(), deadline };
+        let (counted, running) = Default::default();
+        let counter = Self { line: Progress::start(label), total, started_at: time::now(), deadline, counted, running };
         counter.update(&JobProgress::default(), None);
         counter
     }
@@ -37,7 +44,28 @@ impl RunCounter {
         let by_time = self.deadline.map(|deadline| deadline - time::now().min(deadline));
         let left = by_count.into_iter().chain(by_time.as_ref().map(Duration::as_secs_f64)).reduce(f64::min);
         message.extend(left.filter(|left| *left >= 1.0).map(|left| format!(", about {left:.0} s left")));
-        self.line.set(message);
+        self.counted.replace(message);
+        self.show();
+    }
+
+    /// Notes that a job starts. The line names the one that has run for the longest time.
+    pub fn add_running(&self, job: &SimJob) {
+        self.running.borrow_mut().push(job.clone());
+        self.show();
+    }
+
+    /// Notes that a job has ended.
+    pub fn remove_running(&self, job: &SimJob) {
+        self.running.borrow_mut().retain(|other| other != job);
+    }
+
+    fn show(&self) {
+        let name = |job: &SimJob| format!("; running {}, seed {}", folder::portable_source(job), job.seed);
+        self.line.set(format!(
+            "{}{}",
+            self.counted.borrow(),
+            self.running.borrow().first().map(name).unwrap_or_default()
+        ));
     }
 }
 

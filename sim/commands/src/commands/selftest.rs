@@ -10,8 +10,9 @@ mod score;
 mod sweep;
 
 use super::cli_error;
+use analysis::batch::selection::ScenarioSelection;
 use cli::output::CliError;
-use sim::{batch::selection::ScenarioSelection, built_in};
+use sim::built_in;
 use std::process::ExitCode;
 
 /// The arguments of `gregor sim selftest`.

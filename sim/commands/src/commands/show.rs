@@ -2,11 +2,12 @@
 
 use super::{
     cli_error,
-    filter::{FilterArgs, check_names, seconds},
+    filter::{FilterArgs, check_names, print_json, seconds},
     results,
 };
-use cli::output::CliError;
-use sim::{batch::folder, event_log::format_event_log, recording::names::HostNames, report::state::format_state_at};
+use analysis::{batch::folder, event_log::format_event_log, state::SelectedState};
+use cli::output::{CliError, OutputFormat};
+use sim::recording::names::HostNames;
 use std::{path::PathBuf, process::ExitCode};
 
 /// The arguments of `gregor sim show`.
@@ -23,6 +24,9 @@ pub struct ShowArgs {
     at: Option<f64>,
     #[command(flatten)]
     filter: FilterArgs,
+    /// Output format; `json` prints the history as JSON lines, or with --at the state as one document
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: OutputFormat,
 }
 
 impl ShowArgs {
@@ -33,8 +37,11 @@ impl ShowArgs {
         let names = HostNames::of(&folder::read_scenario(&self.folder).map_err(cli_error)?);
         let filter = self.filter.resolve(&names)?;
         check_names(&filter, &entries)?;
+        if self.output == OutputFormat::Json {
+            return print_json(&entries, &names, &filter, self.at).map(|()| ExitCode::SUCCESS);
+        }
         if let Some(at) = self.at {
-            let state = format_state_at(&entries, at, &filter).map_err(CliError::usage)?;
+            let state = SelectedState::at(&entries, at, &filter).map_err(CliError::usage)?.text();
             print!("{}\n\n{state}", results::heading(&summary));
             return Ok(ExitCode::SUCCESS);
         }

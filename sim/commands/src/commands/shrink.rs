@@ -6,15 +6,15 @@ use super::{
     results, services,
 };
 use crate::progress::Progress;
+use analysis::batch::{driver, folder, minimize::Minimization, runner::ScenarioRunner, saving};
 use cli::output::{CliError, table};
 use runtime::{task::block_on_real, time};
 use sim::{
-    batch::{folder, minimize::Minimization, runner::ScenarioRunner, saving},
     loading,
     run::{FailureKind, RunOutcome},
     scenario::{Scenario, TimeSpan},
     search::{
-        driver, shrink,
+        shrink,
         token::{ReplayToken, SimJob},
     },
 };
@@ -79,7 +79,9 @@ impl ShrinkArgs {
         progress.suspend(|| print!("{}\n{}", run.describe(), results::wrap(&results::verdict(&first), "")));
         progress.suspend(|| run.warn_if_different(&first));
         let failure = first.failure.as_ref().filter(|failure| failure.kind != FailureKind::Scenario);
-        let Some((failure, start)) = failure.zip(shrink::for_any_size(scenario.clone(), &first.missed)) else {
+        let Some((failure, start)) =
+            failure.zip(shrink::for_any_size(scenario.clone(), &first.missed, first.failed_assertion()))
+        else {
             drop(progress);
             return Ok(explain_refusal(&first));
         };

@@ -5,10 +5,13 @@ use super::{
     batch_report::BatchCommand,
     cli_error, results, seed_count, seed_number,
 };
+use analysis::batch::selection::ScenarioSelection;
+use analysis::batch::selection::SelectedScenario;
 use cli::output::CliError;
+use collections::SortedSet;
 use runtime::time;
+use sim::scenario::Expect;
 use sim::{
-    batch::selection::ScenarioSelection,
     scenario::TimeSpan,
     search::token::{ScenarioSource, SimJob},
 };
@@ -76,6 +79,21 @@ impl SweepArgs {
         if selection.scenarios.iter().flat_map(|selected| &selected.scenario.timeline).any(|it| it.changes_members()) {
             notes.push("it keeps only the steps that add, remove or replace members".into());
         }
+        for SelectedScenario { name, scenario, .. } in &selection.scenarios {
+            let dropped = Vec::from_iter(scenario.assertions.iter().filter(|it| !it.fits_any_timeline()));
+            if !dropped.is_empty() && dropped.len() == scenario.assertions.len() && scenario.expect == Expect::default()
+            {
+                return Err(CliError::usage(format!(
+                    "{name}: a sweep would check nothing of yours, because each assertion depends on the timeline: add \
+                     one with only 'always', 'never' or 'command', or write [expect]"
+                )));
+            }
+            notes.extend(
+                dropped.iter().map(|it| format!("{name}: not checked, because it depends on the timeline: {it}")),
+            );
+        }
+        let mut seen = SortedSet::new();
+        notes.retain(|note| seen.insert(note.clone()));
         eprint!("{}", results::notes(&notes));
         Ok(selection)
     }

@@ -24,14 +24,14 @@ use crate::{
     runs::CheckedFailure,
     verdict::{CheckStatus, CheckVerdict, Headline},
 };
+use analysis::{
+    batch::driver,
+    report::{advice::AdviceItem, text},
+};
 use collections::{SortedMap, SortedSet};
 use protocol::wording::{counted, counted_as};
 use scenario::open_question::OpenQuestion;
 use serde_json::{Value, json};
-use sim::{
-    report::{advice::AdviceItem, text},
-    search::driver,
-};
 
 /// Follows the table of the costs that do not fail a cure.
 const PRICE_LEGEND: &str = "A sound cluster has these costs too, with the same clients. They do not fail the check.";

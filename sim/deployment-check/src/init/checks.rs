@@ -5,8 +5,8 @@ use crate::{
     plan::{CheckOptions, CheckPlan},
     readers::{self, ClusterPlace, FileRole, InputFile, ReadOptions},
 };
+use analysis::report::text::quoted;
 use collections::SortedMap;
-use sim::report::text::quoted;
 use std::path::Path;
 
 /// What a CI job can check of a project.

@@ -5,12 +5,12 @@
 
 use super::terminal::DETAILS;
 use crate::verdict::CheckStatus;
-use history::outcomes::OutcomeName;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
-use sim::report::{
+use analysis::report::{
     advice::AdviceItem,
     text::{escape_markdown, wrap},
 };
+use history::outcomes::OutcomeName;
+use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 /// The first line of the Markdown, by which a CI job finds its earlier comment.
 const MARKER: &str = "<!-- gregor sim check -->";

@@ -12,9 +12,9 @@ use crate::{
     verdict::{CheckVerdict, Headline, waiving},
 };
 use administration::shell::quote_path;
+use analysis::report::{advice::AdviceItem, text};
 use collections::{SortedMap, SortedSet};
 use scenario::impact::PartitionEffect;
-use sim::report::{advice::AdviceItem, text};
 use std::cmp::Reverse;
 
 /// Explains the columns, and why a deployment can be `ok` with a long outage or a loss in its table.

@@ -6,9 +6,9 @@ use crate::{
     runs::CheckedFailure,
     standard::{Failure, FailureScope, StandardFailure},
 };
+use analysis::{batch, report::text};
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
-use sim::{batch, report::text};
 
 /// The outcomes that have a column. The rows are printed before all are known, so any other is named at their end.
 pub(super) const COLUMNS: [OutcomeName; 4] =

@@ -5,7 +5,7 @@
 
 use super::{CheckReport, page::Section, sections};
 use crate::plan::CheckPlan;
-use sim::report::text::wrap;
+use analysis::report::text::wrap;
 
 /// Says where the rest of a result is.
 pub(super) const DETAILS: &str = "For the details, add --verbose or --html report.html.\n\n";

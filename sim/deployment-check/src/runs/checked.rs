@@ -1,6 +1,11 @@
 //! A failure that has run: what it has cost, which promises it has broken, and which changes may help.
 
 use crate::standard::{self, StandardFailure};
+use analysis::batch::{
+    self, BatchError,
+    advice::{self, AdviceCase},
+    driver, folder,
+};
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
 use runtime::task::block_on_real;
@@ -9,15 +14,7 @@ use scenario::{
     advice::{DecidingSettings, Goal, candidates},
     open_question::OpenQuestion,
 };
-use sim::{
-    batch::{
-        self, BatchError,
-        advice::{self, AdviceCase},
-        folder,
-    },
-    run::{FailureKind, Finding, RunOutcome},
-    search::driver,
-};
+use sim::run::{FailureKind, Finding, RunOutcome};
 use std::{
     path::{Path, PathBuf},
     time::Duration,

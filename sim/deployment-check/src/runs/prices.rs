@@ -2,8 +2,8 @@
 
 use super::{CheckedFailure, Executor};
 use crate::standard::{FailureScope, Promise};
+use analysis::batch::{BatchError, advice::AdviceCase};
 use scenario::advice::{ConfigChange, Trial, confirmed, rank};
-use sim::batch::{BatchError, advice::AdviceCase};
 
 /// How many of the changes that help are run with every standard failure.
 const BEST_CHANGES_MAX: usize = 3;

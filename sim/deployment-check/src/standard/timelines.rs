@@ -5,7 +5,7 @@ use crate::plan::FIRST_WITH_ELR;
 use metadata::config::broker_keys;
 use protocol::api;
 use scenario::{
-    ClusterSpec, NodeSelector, Scenario, StepApi, TimeSpan, TimelineStep, condition::Measure, fault::FaultKind,
+    ClusterSpec, NodeSelector, Scenario, StepApi, TimeSpan, TimelineStep, condition::PartitionValue, fault::FaultKind,
 };
 use std::time::Duration;
 
@@ -184,7 +184,7 @@ impl Planner<'_> {
     /// Returns a fault of a replica that requires a shrunken ISR, so that a run cannot pass without the lag.
     fn after_lag(&self, in_sync: u64, kind: FaultKind, number: u64, length: u64) -> TimelineStep {
         TimelineStep {
-            when: Some(Measure::Isr(self.base.topics[0].partition(0)).at_most(in_sync as i64)),
+            when: Some(PartitionValue::Isr.of(self.base.topics[0].partition(0)).at_most(in_sync as i64)),
             ..fault(STEADY + self.lengths.lag, kind, self.replica(number), length)
         }
     }

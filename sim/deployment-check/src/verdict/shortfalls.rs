@@ -10,12 +10,12 @@ use crate::{
     runs::CheckedFailure,
     standard::{Failure, FailureScope, Promise, StandardFailure, catalog::OFFSETS_INCIDENT},
 };
+use analysis::batch::advice::AdviceCase;
 use client::Acks;
 use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
 use protocol::topic_name::OFFSETS_TOPIC;
 use scenario::advice::{ConfigChange, Trial, confirmed};
-use sim::batch::advice::AdviceCase;
 use std::cmp::Reverse;
 
 /// What the rows of a [`Shortfall`] have in common.

@@ -125,7 +125,7 @@ fn load_set(set: &str) -> SortedMap<String, Scenario> {
 
 fn simulate(name: &str, scenario: &Scenario) -> Outcomes {
     // No invariant changes an outcome, so this saves their time.
-    let outcome = run::run(scenario, scenario.seeds[0], RunOptions { unchecked: true, ..RunOptions::default() });
+    let outcome = analysis::run(scenario, scenario.seeds[0], RunOptions { unchecked: true, ..RunOptions::default() });
     let is_measured = outcome.failure.as_ref().is_none_or(|failure| failure.kind == FailureKind::Expectation);
     assert!(is_measured, "{name}: {}", outcome.verdict());
     outcome.outcomes

@@ -3,10 +3,10 @@
 //! A scenario is held by its invariants, expectations, marks and pins. A few also have a snapshot of their event log, which
 //! shows a reader how a cluster behaves.
 
+use analysis::event_log::format_event_log;
 use collections::SortedMap;
 use history::outcomes::OutcomeName;
 use sim::{
-    event_log::format_event_log,
     loading,
     recording::{filter::RunFilter, names::HostNames},
     run::{self, RunOptions},
@@ -29,7 +29,7 @@ const SCENARIOS: &str = "../../scenarios";
 fn event_log(file: &str, Variant { name, scenario }: &Variant) -> String {
     let seed = scenario.seeds[0];
     let name = name.as_ref().map_or(file.into(), |variant| format!("{file} {variant}"));
-    let outcome = run::run(scenario, seed, RunOptions::default());
+    let outcome = analysis::run(scenario, seed, RunOptions::default());
     assert!(outcome.failure.is_none(), "{name}: {}", outcome.verdict());
     assert!(!outcome.is_inconclusive(), "{name}: {:?}", outcome.questions.open);
     // Otherwise a scenario could pass only because its faults have switched off the invariants that it tests.

@@ -198,10 +198,10 @@ impl Shared {
         let kind = step.fault.ok_or("the step has no fault")?;
         let mut instance = match step.node {
             Some(NodeSelector::Service(number)) => Some(number as usize),
-            _ => step.when.as_ref().and_then(|when| match state.calls.counter(&when.measure) {
+            _ => step.when.as_ref().and_then(|when| match state.calls.counter(when.measure()) {
                 Some(counter) => counter.latest_instance,
-                None if matches!(when.measure, Measure::Exposed(_)) => state.journal.last_hit_instance(),
-                None => state.traffic.sender(&when.measure),
+                None if matches!(when.measure(), Measure::Exposed(_)) => state.journal.last_hit_instance(),
+                None => state.traffic.sender(when.measure()),
             }),
         };
         state.last_fault += 1;

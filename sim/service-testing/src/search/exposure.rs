@@ -28,7 +28,7 @@ pub(super) fn kill_when(exposure: Exposure) -> TimelineStep {
 
 /// Returns whether a step happens only if the service is exposed. A correct service may never be.
 pub(crate) fn awaits_exposure(step: &TimelineStep) -> bool {
-    step.when.as_ref().is_some_and(|when| matches!(when.measure, Measure::Exposed(_)))
+    step.when.as_ref().is_some_and(|when| matches!(when.measure(), Measure::Exposed(_)))
 }
 
 /// Returns the step that holds the messages of `target` for some time, or until the service is exposed.

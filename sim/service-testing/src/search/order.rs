@@ -117,7 +117,7 @@ impl Planner<'_> {
 
     /// Returns the effect of the call that a step waits for, if it waits for one.
     fn effect_of_trigger(&self, step: &TimelineStep) -> Option<CallEffect> {
-        let awaited = step.when.as_ref()?.measure.calls()?;
+        let awaited = step.when.as_ref()?.measure().calls()?;
         self.profile.calls.iter().find(|call| call.api == awaited.api).map(|call| call.effect)
     }
 }

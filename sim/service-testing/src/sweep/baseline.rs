@@ -7,13 +7,10 @@ use super::{
     results::{self, SearchedRound},
 };
 use crate::jobs::{blame_baseline, distinguish_outputs, expect_outputs_of, without_faults};
+use analysis::batch::{BatchError, driver::ProcessOptions, folder};
 use futures_util::future::try_join_all;
 use scenario::Scenario;
-use sim::{
-    batch::{BatchError, folder},
-    external::{ServiceProfile, ServiceSummary},
-    search::driver::ProcessOptions,
-};
+use sim::external::{ServiceProfile, ServiceSummary};
 use std::time::Duration;
 
 const RUNS_INTERFERE: &str =

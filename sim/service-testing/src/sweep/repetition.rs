@@ -12,15 +12,15 @@ use crate::{
     jobs::{failure_name, is_unusable},
     search::Plan,
 };
+use analysis::batch::{
+    BatchError,
+    driver::{JobResult, ProcessOptions},
+};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use protocol::wording::counted;
 use runtime::{disk::Disk, time};
 use scenario::Scenario;
-use sim::{
-    batch::BatchError,
-    run::FailureKind,
-    search::driver::{JobResult, ProcessOptions},
-};
+use sim::run::FailureKind;
 use std::time::Duration;
 
 /// How often a failure is repeated to measure its rate.

@@ -7,6 +7,7 @@ use crate::{
     place,
     search::{NO_FAULT, Plan, Planner, STALLED, SearchOptions, Stage},
 };
+use analysis::batch::driver::JobResult;
 use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
 use protocol::{
@@ -17,7 +18,7 @@ use scenario::{Scenario, StepApi, open_question::Waiver};
 use sim::{
     external::{CallEffect, Diagnosis, FaultStatus, Paragraph, ParagraphKind, PassedRound, ServiceSummary, UNUSABLE},
     run::{FailureKind, RunOutcome},
-    search::{driver::JobResult, token::SimJob},
+    search::token::SimJob,
 };
 use std::{path::PathBuf, time::Duration};
 

@@ -20,15 +20,6 @@ pub(super) fn describe(event: &TransactionEvent) -> EventText {
     EventText { event: event.kind(), partition, what }
 }
 
-/// Returns the transactional ids and the producers, as `producer 7`, in the description of a coordinator's write.
-pub(crate) fn transactions_in(description: &str) -> impl Iterator<Item = &str> {
-    let records = description.split_once(": ").map_or("", |(_, records)| records).split(", ");
-    records.filter_map(|record| record.split_once(" is ")).flat_map(|(id, state)| {
-        let producer = state.split_once(" with ").and_then(|(_, producer)| producer.split(" in ").next());
-        [id].into_iter().chain(producer)
-    })
-}
-
 fn record(record @ TransactionRecord { id, metadata }: &TransactionRecord) -> String {
     match metadata {
         Some(metadata) => format!("{id} is {} with {}", metadata.state, metadata.producer),

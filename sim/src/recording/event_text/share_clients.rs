@@ -2,7 +2,7 @@
 
 use super::EventText;
 use history::event::{AcknowledgeReply, ShareAction, ShareClientEvent};
-use protocol::wording::counted;
+use protocol::{share::AcknowledgeType, wording::counted};
 use runtime::observe::Event;
 
 pub(super) fn describe(event: &ShareClientEvent) -> EventText {
@@ -15,7 +15,16 @@ pub(super) fn describe(event: &ShareClientEvent) -> EventText {
         ShareAction::Failed(it) => {
             format!("cannot process offset {}, in delivery {}", it.offset, it.delivery_count)
         }
-        ShareAction::AcknowledgeInvoked(it, kind) => format!("acknowledges offset {}: {kind:?}", it.offset),
+        ShareAction::AcknowledgeInvoked(it, kind) => {
+            let verb = match kind {
+                AcknowledgeType::Gap => "reports a gap at",
+                AcknowledgeType::Accept => "accepts",
+                AcknowledgeType::Release => "releases",
+                AcknowledgeType::Reject => "rejects",
+                AcknowledgeType::Renew => "renews its lock on",
+            };
+            format!("{verb} offset {}", it.offset)
+        }
         ShareAction::AcknowledgeCompleted { offsets, reply, .. } => {
             let first = offsets.keys().next().map_or(String::new(), |first| format!(" from offset {first}"));
             let records = counted(offsets.len(), "record") + &first;

@@ -2,7 +2,7 @@
 
 use super::EventText;
 use broker::event::{ChangeCause, DeliveryAction, ShareEvent};
-use protocol::share::StateBatch;
+use protocol::share::{DeliveryState, StateBatch};
 use runtime::observe::Event;
 
 pub(super) fn describe(event: &ShareEvent) -> EventText {
@@ -51,7 +51,14 @@ fn delivery(action: &DeliveryAction) -> String {
 
 fn ranges(batches: &[StateBatch]) -> String {
     let range = |it: &StateBatch| {
-        format!(", {}-{} {:?} (delivery {})", it.first_offset, it.last_offset, it.state, it.delivery_count)
+        let state = match it.state {
+            DeliveryState::Available => "available",
+            DeliveryState::Acquired => "acquired",
+            DeliveryState::Acknowledged => "acknowledged",
+            DeliveryState::Archiving => "archiving",
+            DeliveryState::Archived => "archived",
+        };
+        format!(", {}-{} {state} (delivery {})", it.first_offset, it.last_offset, it.delivery_count)
     };
     batches.iter().map(range).collect()
 }

@@ -5,6 +5,7 @@ use history::outcomes::OutcomeName;
 use metadata::config::broker_keys;
 use scenario::{
     Budget, Generated, NodeSelector, Scenario, TimeSpan, TimelineStep,
+    assertion::Assertion,
     fault::{FaultKind, TargetKind},
 };
 
@@ -32,7 +33,7 @@ const OTHERS: [FaultKind; 17] = [
 const DURATION_MS_MIN: u64 = 500;
 
 /// Returns the scenario with random faults within the budget instead of its timeline. It keeps its expectations,
-/// including the default ones.
+/// including the default ones, and the assertions that name no time and no step.
 pub fn faults_over(given: &Scenario, seed: u64) -> Scenario {
     let draws = KeyedRng { seed };
     let generated = Some(Generated { budget: Budget::Within, pinned: false });
@@ -61,6 +62,7 @@ pub fn faults_over(given: &Scenario, seed: u64) -> Scenario {
     let enabled: Vec<FaultKind> = failovers.iter().copied().chain(others).collect();
     let gap_ms = draws.log_between("gap", 0, total_ms / 20, total_ms / 4).max(1);
     let mut at = draws.between("first", 0, total_ms / 20, total_ms / 5);
+    scenario.assertions.retain(Assertion::fits_any_timeline);
     // Without these steps, all versions of an application would run together.
     scenario.timeline.retain(TimelineStep::changes_members);
     for nth in 0.. {

@@ -16,7 +16,7 @@ use protocol::{
 };
 use scenario::{
     AdminOperation, ClientSplit, NodeSelector, Scenario, StepApi, TimeSpan, TimelineStep,
-    condition::{Measure, StepCondition},
+    condition::{Condition, Measure, PartitionValue},
     fault::{FaultKind, TargetKind},
 };
 use transactions::metadata::TransactionState;
@@ -123,21 +123,23 @@ impl StepDraw<'_> {
     }
 
     /// Returns a condition under which an operation has an effect that it lacks in a healthy cluster.
-    fn moment_for(&self, operation: &AdminOperation) -> Option<StepCondition> {
+    fn moment_for(&self, operation: &AdminOperation) -> Option<Condition> {
         // Without faults, the step would wait for ever.
         self.scenario.timeline.iter().find(|step| step.fault.is_some())?;
 
         let tp = draw_partition(&self.draws, self.scenario);
         let replicas = i64::from(self.scenario.replicas(&self.scenario.topics[0]));
         match operation.config_changes().first() {
-            Some(change) if change.key.starts_with("unclean.") => Some(Measure::Isr(tp).at_most(0)),
+            Some(change) if change.key.starts_with("unclean.") => Some(PartitionValue::Isr.of(tp).at_most(0)),
             Some(change) if change.key == topic_keys::MIN_INSYNC_REPLICAS.name() => {
-                Some(Measure::Isr(tp).at_most(replicas - 1))
+                Some(PartitionValue::Isr.of(tp).at_most(replicas - 1))
             }
             Some(change) if matches!(change.resource, ConfigResource::Group(_)) => None,
             // The change reaches the replicas together with their new roles, and one of them may miss it.
-            Some(_) => Some(Measure::LeaderEpoch(tp).changes()),
-            None => matches!(operation, AdminOperation::ElectUncleanly(_)).then(|| Measure::Isr(tp).at_most(0)),
+            Some(_) => Some(PartitionValue::LeaderEpoch.of(tp).changes()),
+            None => {
+                matches!(operation, AdminOperation::ElectUncleanly(_)).then(|| PartitionValue::Isr.of(tp).at_most(0))
+            }
         }
     }
 
@@ -155,7 +157,7 @@ impl StepDraw<'_> {
         }
     }
 
-    fn condition(&self, draws: &KeyedRng) -> StepCondition {
+    fn condition(&self, draws: &KeyedRng) -> Condition {
         let mut records = Vec::from(TransactionState::ALL.map(Measure::TransactionRecords));
         records.extend([Measure::NextProducerIds, Measure::NextProducerIds]);
         let of_transaction = || draws.pick("record", 0, &records).clone().changes();
@@ -166,12 +168,16 @@ impl StepDraw<'_> {
         };
 
         let tp = draw_partition(draws, self.scenario);
-        let of_partition = [Measure::LeaderEpoch(tp.clone()), Measure::Isr(tp.clone()), Measure::PartitionEpoch(tp)];
+        let of_partition = [
+            PartitionValue::LeaderEpoch.of(tp.clone()),
+            PartitionValue::Isr.of(tp.clone()),
+            PartitionValue::PartitionEpoch.of(tp),
+        ];
         of_others.unwrap_or_else(|| draws.pick("measure", 0, &of_partition).clone().changes())
     }
 
     /// Returns a condition that holds at a step of a client's protocol.
-    fn message(&self, draws: &KeyedRng) -> Option<StepCondition> {
+    fn message(&self, draws: &KeyedRng) -> Option<Condition> {
         let api = senders::draw_client_api(draws, self.scenario)?;
         let directions = [Measure::Requests(api), Measure::Responses(api)];
         Some(draws.pick("direction", 0, &directions).clone().changes())

@@ -1,7 +1,8 @@
 //! `gregor sim selftest advice`: every setting of a client that a run or a deployment check can advise.
 
+use analysis::batch::driver;
 use cli::output::{self, CliError, OutputFormat};
-use sim::{built_in, scenario::advice::advised_clients, search::driver};
+use sim::{built_in, scenario::advice::advised_clients};
 use std::process::ExitCode;
 
 /// The built-in scenarios whose cures a deployment check advises. Each is the last value of the `[matrix]`.

@@ -4,13 +4,13 @@ use crate::{
     commands::{EXIT_COVERAGE_MISSED, cli_error, parallel, runner},
     progress::Progress,
 };
+use analysis::batch::selftest::{self, MutantTest, MutantVerdict};
 use cli::output::{self, CliError, OutputFormat};
 use runtime::{
     simulation::canaries::{self, Canary},
     task::block_on_real,
 };
 use sim::{
-    batch::selftest::{self, MutantTest, MutantVerdict},
     mutants::{self, Mutant},
     search::token::{ReplayToken, SWARM, SimJob},
 };

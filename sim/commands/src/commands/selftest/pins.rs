@@ -2,12 +2,12 @@
 
 use super::load_scenarios;
 use crate::commands::{parallel, runner};
-use cli::output::CliError;
-use sim::{
-    batch::pins::{self, PinSeeds},
-    run::RunOutcome,
-    search::{repin, token::SimJob},
+use analysis::batch::{
+    pins::{self, PinSeeds},
+    repin,
 };
+use cli::output::CliError;
+use sim::{run::RunOutcome, search::token::SimJob};
 use std::process::ExitCode;
 
 /// The arguments of `gregor sim selftest pins`.

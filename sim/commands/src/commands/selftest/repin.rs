@@ -5,20 +5,20 @@ use crate::{
     commands::{parallel, results::counted, seed_number},
     progress::Progress,
 };
+use analysis::batch::{
+    driver::{self, JobPlan},
+    folder, pins,
+    repin::{
+        PinFinding, PinSearch, RepinScheduler, SeedVerdict,
+        marks::{MarkFinding, MarkScheduler, MarkSearch},
+    },
+};
 use cli::output::CliError;
 use collections::SortedSet;
 use runtime::{task::block_on_real, time};
 use sim::{
-    batch::{folder, pins},
     scenario::{Scenario, TimeSpan},
-    search::{
-        driver::{self, JobPlan},
-        repin::{
-            PinFinding, PinSearch, RepinScheduler, SeedVerdict,
-            marks::{MarkFinding, MarkScheduler, MarkSearch},
-        },
-        token::{ReplayToken, SimJob},
-    },
+    search::token::{ReplayToken, SimJob},
 };
 use std::{cell::RefCell, path::Path, process::ExitCode, rc::Rc};
 

@@ -4,11 +4,11 @@ use crate::{
     commands::{cli_error, parallel, runner, seed_number},
     progress::Progress,
 };
+use analysis::batch::score::{LayerScore, MutantScore, Scoreboard, draw};
 use cli::output::{self, CliError, OutputFormat};
 use runtime::task::block_on_real;
 use serde_json::json;
 use sim::{
-    batch::score::{LayerScore, MutantScore, Scoreboard, draw},
     mutants::{self, auto},
     scenario::TimeSpan,
     search::token::ReplayToken,

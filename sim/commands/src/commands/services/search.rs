@@ -7,6 +7,7 @@ use crate::{
     commands::{batch::BatchArgs, check::waiver, cli_error, results, seed_count, seed_number},
     progress::Progress,
 };
+use analysis::batch::selection::ScenarioSelection;
 use cli::output::CliError;
 use runtime::{task::block_on_real, time};
 use serde::{Serialize, Serializer};
@@ -16,10 +17,7 @@ use service_testing::{
     search::SearchOptions,
     sweep::{self, SearchEvent, SearchLimits, SearchResources},
 };
-use sim::{
-    batch::selection::ScenarioSelection,
-    scenario::{Scenario, TimeSpan},
-};
+use sim::scenario::{Scenario, TimeSpan};
 use std::process::ExitCode;
 
 const SEARCH: &str = "The search";

@@ -5,6 +5,7 @@ use crate::commands::{
     batch_report::{BatchCommand, BatchReport},
     results::{self, counted},
 };
+use analysis::batch::{folder, selection::SelectedScenario};
 use cli::output::CliError;
 use collections::{SortedMap, SortedSet};
 use protocol::wording::{counted_as, uncapitalized};
@@ -14,12 +15,7 @@ use service_testing::{
     search::Stage,
     sweep::results::{SearchEnding, SearchedRound, ServiceSearchReport, StageCoverage},
 };
-use sim::{
-    batch::{folder, selection::SelectedScenario},
-    external::ServiceSummary,
-    run::FailureKind,
-    scenario::Scenario,
-};
+use sim::{external::ServiceSummary, run::FailureKind, scenario::Scenario};
 use std::time::Duration;
 
 /// The exit code of a process that SIGINT has ended.

@@ -4,10 +4,11 @@ use crate::{
     commands::{EXIT_NOT_REPRODUCED, cli_error, replay::LocatedRun, results},
     progress::Progress,
 };
+use analysis::batch::saving;
 use cli::output::CliError;
 use runtime::time;
 use service_testing::minimize::{Minimization, MinimizationError, MinimizedService};
-use sim::{batch::saving, scenario::Scenario};
+use sim::scenario::Scenario;
 use std::path::Path;
 
 /// Minimizes a scenario with a service and writes the result to `out`. `known` is the name of its failure, if a run
