@@ -5,10 +5,13 @@
 
 use crate::{
     event::observed::{AnyEvent, EventKind, ObservedEvent},
-    ledger::Ledger,
+    ledger::{Exemption, Guarantee, Ledger},
 };
 use collections::SortedMap;
-use history::{outcomes::RecordRemoval, transactions::AnomalyKind};
+use history::{
+    outcomes::{OutcomeName, RecordRemoval},
+    transactions::AnomalyKind,
+};
 use protocol::api::{API_TABLE, ApiKey};
 
 /// Builds a [`Failure`] from a variant or a constructor of [`Entity`](crate::ledger::Entity), and the arguments of `format!`.
@@ -31,7 +34,7 @@ mod audit;
 mod checks;
 mod cleanup;
 mod clients;
-mod exemption_scope;
+mod excuses;
 #[cfg(test)]
 pub(crate) mod fixture;
 mod groups;
@@ -52,10 +55,9 @@ pub use transactions::no_hanging_transactions::INVARIANT as NO_HANGING_TRANSACTI
 pub use violation::{Subject, Violation};
 
 use checks::{Check, CheckSource};
-use exemption_scope::ExemptionScope;
 use violation::{Failure, Verdict};
 
-/// A property of the cluster that holds in every run, except for the data that its faults have destroyed.
+/// A property of the cluster that holds in every run, except where a fault has taken a guarantee that it needs.
 #[derive(Clone, Copy)]
 pub struct Invariant {
     /// The invariant's file name, which identifies it in reports and mutants.
@@ -64,11 +66,12 @@ pub struct Invariant {
     pub description: &'static str,
     /// The APIs whose responses it judges, if it is a reference model.
     pub modelled_apis: &'static [ApiKey],
-    /// The data whose loss excuses a failed check.
-    exempts: ExemptionScope,
-    /// Whether the invariant holds after a restore of the controllers. A restore reuses metadata offsets and broker
-    /// epochs, and its ISRs are stale until a broker reports it.
-    holds_after_quorum_restore: bool,
+    /// The guarantees that it relies on. A failure is excused if its entity has lost one of them.
+    needs: &'static [Guarantee],
+    /// The other exemptions that it may grant, each under a condition that only one of its rules can judge.
+    exceptions: &'static [Exemption],
+    /// The outcomes of which one must show the harm to clients, if a failure is excused.
+    harm: &'static [OutcomeName],
     in_history: InHistory,
     /// The kinds of events for which [`Check::precheck`] is called. Most invariants need none.
     precheck_kinds: &'static [EventKind],
@@ -113,7 +116,11 @@ impl Invariant {
 
     /// Holds while the [transaction history](history::transactions) has no anomaly of these kinds.
     const fn forbidding(anomalies: &'static [AnomalyKind]) -> Self {
-        Self::base(&[EventKind::Client, EventKind::Transaction], CheckSource::Anomalies(anomalies))
+        Self {
+            needs: checks::ANOMALY_NEEDS,
+            exceptions: &[Exemption::LateTransactionRequest],
+            ..Self::base(&[EventKind::Client, EventKind::Transaction], CheckSource::Anomalies(anomalies))
+        }
     }
 
     const fn base(check_kinds: &'static [EventKind], source: CheckSource) -> Self {
@@ -121,8 +128,9 @@ impl Invariant {
             name: "",
             description: "",
             modelled_apis: &[],
-            exempts: ExemptionScope::Exact,
-            holds_after_quorum_restore: true,
+            needs: &[],
+            exceptions: &[],
+            harm: &[],
             in_history: InHistory::Never,
             precheck_kinds: &[],
             check_kinds,
@@ -240,9 +248,9 @@ impl InvariantChecker {
         self.index_invariants();
     }
 
-    /// Disables the invariants that rely on the durability of committed records.
+    /// Disables the invariants that need any guarantee, for a run whose losses the ledger cannot know.
     pub fn permit_loss(&mut self) {
-        self.retain(&|invariant| invariant.exempts == ExemptionScope::Nothing);
+        self.retain(&|invariant| invariant.needs.is_empty());
     }
 
     /// Disables all invariants. Events still update the ledger.
@@ -257,13 +265,10 @@ impl InvariantChecker {
             return;
         }
         let kind = observed.event.kind() as usize;
-        let unexcused = |invariant: &Invariant, ledger: &Ledger, result: Verdict| {
-            result.err().filter(|_| !exemption_scope::is_excused(invariant, ledger, Some(observed)))
-        };
         let mut violated = self.prechecks[kind].iter().find_map(|at| {
             let (invariant, check) = &mut self.invariants[*at];
             let result = check.precheck(&self.ledger, observed);
-            Some((*at, unexcused(invariant, &self.ledger, result)?))
+            Some((*at, invariant.judge(&self.ledger, result).err()?))
         });
         if violated.is_none() {
             self.ledger.apply(observed);
@@ -274,7 +279,7 @@ impl InvariantChecker {
             violated = checks.iter().find_map(|at| {
                 let (invariant, check) = &mut self.invariants[*at];
                 let result = check.check(&mut self.ledger, observed);
-                Some((*at, unexcused(invariant, &self.ledger, result)?))
+                Some((*at, invariant.judge(&self.ledger, result).err()?))
             });
         }
         self.violation = violated.map(|(at, failure)| {
@@ -287,7 +292,7 @@ impl InvariantChecker {
         for (invariant, check) in &mut self.invariants {
             if self.violation.is_none()
                 && let Err(failure) = check.at_end(&mut self.ledger, end)
-                && !exemption_scope::is_excused(invariant, &self.ledger, None)
+                && !invariant.is_excused(&self.ledger, &failure.entity)
             {
                 self.violation = Some(Violation::new(invariant, failure, &self.ledger, self.ledger.now, 0));
             }

@@ -45,8 +45,11 @@
 //! | [`LogContents`] | What must a consumer or a coordinator find in a log? |
 //! | [`ServedLog`] | Where does the log of one replica start and end for its readers? |
 //! | [`Availability`] | Since when has a partition, or the quorum, been able to serve? |
+//! | [`UndisturbedTime`] | For how long has some work had the parties that it needs? All deadlines run by it. |
 //! | [`ExemptionRules`] | Does a loss of data explain what a client has seen? |
 //! | [`FaultBudget`] | Can the cluster take one more fault without losing records? |
+//!
+//! [`Ledger::has_lost`] says which [`Entity`] has lost which [`Guarantee`].
 
 use crate::time::SimTime;
 use history::transactions::TransactionHistory;
@@ -109,8 +112,8 @@ pub use mirrors::{MirrorTopic, Mirrors};
 pub use nodes::{Node, Nodes};
 pub use objects::{StoredObject, StoredObjects};
 pub use questions::{
-    AnswerSource, Availability, ConfigView, CoreStatus, ExemptionRules, FaultBudget, LastingFaults, LogContents,
-    LogDivergence, ReplicationView, ServedLog,
+    AnswerSource, Availability, ConfigView, CoreStatus, ExemptionRules, FaultBudget, Guarantee, LastingFaults,
+    LogContents, LogDivergence, Overdue, ReplicationView, ServedLog, Slack, UndisturbedTime,
 };
 pub use quorum::VoterChanges;
 pub use raft::RaftHistory;

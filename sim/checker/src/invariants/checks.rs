@@ -1,8 +1,8 @@
 //! Pure. The code that checks an invariant: a type with state, a function, or a list of forbidden anomalies.
 
-use super::{Failure, Ledger, ObservedEvent, RunEnd, Verdict};
-use crate::ledger::Entity;
-use history::transactions::AnomalyKind;
+use super::{Failure, Ledger, ObservedEvent, RunEnd, Verdict, excuses};
+use crate::ledger::{Entity, Guarantee};
+use history::transactions::{Anomaly, AnomalyKind};
 
 /// The checks of one invariant in one run, with their state.
 pub(super) trait Check {
@@ -41,7 +41,7 @@ impl CheckSource {
             Self::State(create) => create(),
             Self::Event(check) => Box::new(check),
             Self::End(check) => Box::new(OnlyAtEnd(check)),
-            Self::Anomalies(kinds) => Box::new(ForbiddenAnomalies(kinds)),
+            Self::Anomalies(kinds) => Box::new(ForbiddenAnomalies { kinds, judged: 0 }),
         }
     }
 }
@@ -64,25 +64,55 @@ impl Check for OnlyAtEnd {
     }
 }
 
-struct ForbiddenAnomalies(&'static [AnomalyKind]);
+/// The guarantees without which the history of transactions may have any anomaly.
+pub(super) const ANOMALY_NEEDS: &[Guarantee] =
+    &[Guarantee::Records, Guarantee::WholePartition, Guarantee::GroupState, Guarantee::TransactionState];
+
+struct ForbiddenAnomalies {
+    kinds: &'static [AnomalyKind],
+    /// The number of the history's anomalies that are judged. A later loss excuses none of them.
+    judged: usize,
+}
 
 impl ForbiddenAnomalies {
-    fn verdict(&self, ledger: &Ledger) -> Verdict {
+    fn verdict(&mut self, ledger: &Ledger) -> Verdict {
         let history = &ledger.client_transactions;
-        let Some(anomaly) =
-            ledger.exemption_rules().unexcused_anomalies().find(|anomaly| self.0.contains(&anomaly.kind))
-        else {
-            return Ok(());
-        };
-        let transactions = anomaly.transactions.iter().map(|name| format!("; {}", history.describe(*name)));
-        let entity = match (&anomaly.group, anomaly.transactions.first(), &anomaly.record) {
-            (Some(group), ..) => Entity::group(group),
-            (None, Some(name), _) => Entity::Producer(history.producer_of(*name)),
-            (None, None, Some((partition, offset))) => Entity::offset(partition.by_id(), *offset),
-            (None, None, None) => Entity::Cluster,
-        };
-        Err(Failure { entity, message: anomaly.message.clone() + &transactions.collect::<String>() })
+        let new = &history.anomalies()[self.judged..];
+        self.judged += new.len();
+
+        for anomaly in new.iter().filter(|anomaly| self.kinds.contains(&anomaly.kind)) {
+            let mut entities = entities_of(ledger, anomaly);
+            if !entities.iter().any(|entity| excuses::is_excused(ledger, ANOMALY_NEEDS, entity)) {
+                let transactions = anomaly.transactions.iter().map(|name| format!("; {}", history.describe(*name)));
+                let message = anomaly.message.clone() + &transactions.collect::<String>();
+                return Err(Failure { entity: entities.swap_remove(0), message });
+            }
+            ledger.exemptions.excuse_harm(anomaly.kind.outcomes());
+        }
+        Ok(())
     }
+}
+
+/// Returns all that an anomaly is about, with the most telling entity first.
+fn entities_of(ledger: &Ledger, anomaly: &Anomaly) -> Vec<Entity> {
+    let history = &ledger.client_transactions;
+    let mut entities = Vec::from_iter(anomaly.group.as_deref().map(Entity::group));
+    entities.extend(anomaly.transactions.iter().map(|name| Entity::Producer(history.producer_of(*name))));
+
+    if let Some((partition, offset)) = &anomaly.record {
+        // A group whose position was lost may process any input again.
+        let tp = ledger.metadata.resolve_topic_id(partition).by_id();
+        entities.push(if anomaly.group.is_some() { Entity::Partition(tp) } else { Entity::offset(tp, *offset) });
+    }
+
+    // Any transaction of a pipeline's group may be the torn one, and any at all if the anomaly names none.
+    let is_of_pipeline = matches!(anomaly.kind, AnomalyKind::ProcessedTwice | AnomalyKind::NotProcessed);
+    if let Some(group) = anomaly.group.as_ref().filter(|_| is_of_pipeline) {
+        entities.extend(history.producers_in(group).into_iter().map(Entity::Producer));
+    } else if anomaly.transactions.is_empty() {
+        entities.push(Entity::Cluster);
+    }
+    entities
 }
 
 impl Check for ForbiddenAnomalies {

@@ -1,6 +1,6 @@
 //! Test fixture for invariants: feeds a hand-written sequence of events to one invariant and keeps the first violation.
 
-use super::{Check, Invariant, RunEnd};
+use super::{Check, Invariant, RunEnd, Verdict};
 use crate::{
     event::{
         Budget, ClientEvent, ClusterEvent, GroupMember, Inspection, MemberEvent, OperatorAction, PartitionName,
@@ -137,11 +137,13 @@ impl Fixture {
         let kind = event.kind();
         if self.verdict.is_ok() {
             if self.invariant.precheck_kinds.contains(&kind) {
-                self.verdict = self.check.precheck(&self.ledger, &observed).map_err(|failure| failure.message);
+                let verdict = self.check.precheck(&self.ledger, &observed);
+                self.verdict = self.judge(verdict);
             }
             self.ledger.apply(&observed);
             if self.verdict.is_ok() && self.invariant.check_kinds.contains(&kind) {
-                self.verdict = self.check.check(&mut self.ledger, &observed).map_err(|failure| failure.message);
+                let verdict = self.check.check(&mut self.ledger, &observed);
+                self.verdict = self.judge(verdict);
             }
         }
         self
@@ -156,7 +158,12 @@ impl Fixture {
     /// Returns the first violation, or else the result of the end-of-run check.
     pub fn end(mut self, end: &RunEnd) -> Result<(), String> {
         self.verdict.clone()?;
-        self.check.at_end(&mut self.ledger, end).map_err(|failure| failure.message)
+        let verdict = self.check.at_end(&mut self.ledger, end);
+        self.judge(verdict)
+    }
+
+    fn judge(&self, verdict: Verdict) -> Result<(), String> {
+        self.invariant.judge(&self.ledger, verdict).map_err(|failure| failure.message)
     }
 
     pub fn log(self, broker: i32, event: LogEvent) -> Self {

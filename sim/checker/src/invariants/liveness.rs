@@ -1,10 +1,7 @@
 //! Pure. Invariants of progress: the cluster serves clients during tolerable faults, and recovers after all others.
 
 use super::Invariant;
-use crate::{
-    ledger::Ledger,
-    time::{SimTime, in_seconds},
-};
+use crate::{ledger::Ledger, time::SimTime};
 use std::time::Duration;
 
 mod failures_are_detected;
@@ -46,17 +43,4 @@ impl Schedule {
         }
         is_due
     }
-}
-
-/// Describes a wait that began at `since` and has outlasted `timeout` and the run's slack.
-pub(super) fn overdue(ledger: &Ledger, since: SimTime, timeout: Duration) -> Option<String> {
-    let limit = timeout + ledger.health.slack();
-
-    (ledger.now > since + limit).then(|| {
-        format!(
-            "for {:.1} s without a disturbance, where {:.1} s are allowed",
-            in_seconds(ledger.now - since),
-            in_seconds(limit)
-        )
-    })
 }

@@ -3,8 +3,8 @@
 //! These follow a record from leader to leader. The reference model `share_delivery_is_exact` judges each leader
 //! by itself, and with that the events on which these rely.
 
-use super::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::ShareLeader;
+use super::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Guarantee, ShareLeader};
 use broker_events::{DeliveryAction, ShareEvent};
 use protocol::{
     ids::{BrokerId, LeaderEpoch},
@@ -69,7 +69,7 @@ impl<T: LeaderCheck> Check for OfLeaders<T> {
 impl Invariant {
     const fn of_share_leaders<T: LeaderCheck + Default + 'static>() -> Self {
         Self {
-            exempts: ExemptionScope::SharePartition,
+            needs: &[Guarantee::GroupState],
             precheck_kinds: &[EventKind::Share],
             ..Self::stateful::<OfLeaders<T>>(&[EventKind::Share, EventKind::Member])
         }

@@ -2,7 +2,6 @@
 
 use super::Invariant;
 
-mod active_faults;
 pub(super) mod compaction_keeps_latest_value;
 mod compaction_waits_for_lag;
 mod copies_miss_no_deletion;

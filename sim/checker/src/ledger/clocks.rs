@@ -33,12 +33,17 @@ pub struct ClockHistory {
 
 impl ClockHistory {
     /// Returns whether all clocks have always had the true time.
-    pub fn are_exact(&self) -> bool {
-        self.settings.values().flatten().all(|setting| (setting.offset_ms, setting.rate_ppm) == (0, 0))
+    pub(super) fn are_exact(&self) -> bool {
+        self.settings.keys().all(|node| self.is_exact(*node))
+    }
+
+    /// Like [`Self::are_exact`], for one node.
+    pub(super) fn is_exact(&self, node: BrokerId) -> bool {
+        self.settings.get(&node).into_iter().flatten().all(|setting| (setting.offset_ms, setting.rate_ppm) == (0, 0))
     }
 
     /// Returns what a node's monotonic clock reads at the time of the latest event, in milliseconds.
-    pub fn monotonic_ms(&self, node: BrokerId, now: SimTime) -> i64 {
+    pub(super) fn monotonic_ms(&self, node: BrokerId, now: SimTime) -> i64 {
         let settings = self.settings.get(&node).map_or(&[][..], Vec::as_slice);
         let ends = settings.iter().skip(1).map(|next| next.at).chain([now]);
         let mut nanos = i128::from(now.as_nanos());

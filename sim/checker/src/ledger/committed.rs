@@ -77,6 +77,8 @@ pub struct CommittedLogs {
     expired: SortedMap<TopicPartition, Offset>,
     /// The batches that the latest event committed, each with its partition.
     pub new_batches: Vec<(TopicPartition, Batch)>,
+    /// The partition from whose committed log the latest event removed batches.
+    pub newly_cut: Option<TopicPartition>,
 }
 
 /// Panics if the partition has never had a leader.

@@ -69,6 +69,11 @@ impl TransactionLogs {
         }
     }
 
+    /// Returns whether a write to any replica of a partition has failed.
+    pub fn has_failed_write(&self, tp: TopicPartition) -> bool {
+        self.failed.contains(&tp)
+    }
+
     /// Returns the committed state of a transactional id.
     pub fn get(&self, id: &str) -> Option<&TransactionMetadata> {
         self.stored.get(id).map(AsRef::as_ref)

@@ -1,6 +1,9 @@
 //! Pure. The reasons for which an invariant accepts what would otherwise be a violation. A run counts each use, and a
 //! sweep prints the counts, so that an exemption which hides much is noticed.
 //!
+//! Most are the loss of a [`Guarantee`](super::Guarantee). The others are the exceptions of single rules. Each has a
+//! mutant that it must not excuse, in `sim/src/mutants/guards.toml`.
+//!
 //! An exemption decides only whether gregor is blamed. If a client was harmed, an outcome must show it.
 //!
 //! Checks that never start are not counted. These are the deadlines during a fault, the progress of consumers of a
@@ -80,22 +83,17 @@ pub struct ExemptionLog {
     counts: RefCell<SortedMap<Exemption, u64>>,
     /// For each harm that an exemption has excused, the outcomes of which one must show it.
     excused_harms: RefCell<SortedSet<&'static [OutcomeName]>>,
-    /// For each anomaly in the clients' history of transactions, whether a loss of data explains it.
-    pub(super) excused_anomalies: Vec<bool>,
 }
 
 impl ExemptionLog {
-    /// Counts one use of an exemption. Returns `true`, so that it can end the condition under which it applies. Call it
-    /// only when the check would otherwise fail.
-    pub fn grant(&self, exemption: Exemption) -> bool {
+    /// Counts one use of an exemption. Only the dispatcher calls this.
+    pub(crate) fn count(&self, exemption: Exemption) {
         *self.counts.borrow_mut().entry(exemption).or_default() += 1;
-        true
     }
 
-    /// Notes that an exemption has excused harm to a client, which one of these outcomes must show. Returns `true`.
-    pub fn excuse_harm(&self, outcomes: &'static [OutcomeName]) -> bool {
+    /// Notes that an exemption has excused harm to a client, which one of these outcomes must show.
+    pub(crate) fn excuse_harm(&self, outcomes: &'static [OutcomeName]) {
         self.excused_harms.borrow_mut().insert(outcomes);
-        true
     }
 
     pub(super) fn counts(&self) -> SortedMap<Exemption, u64> {

@@ -5,7 +5,7 @@ use crate::{
     event::{ClusterEvent, Impairment},
     time::SimTime,
 };
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use protocol::{api::ApiKey, ids::BrokerId};
 use scenario::fault::{ClockEffect, DiskEffect, FaultKind, NetworkEffect};
 use std::time::Duration;
@@ -51,12 +51,48 @@ pub struct FaultHistory {
     pub error_injected_at: Option<SimTime>,
     /// The faults that are in progress or have just ended.
     obstacles: Vec<Obstacle>,
+    /// The faults that have begun and not ended, by id.
+    active: SortedMap<u32, (FaultKind, Impairment)>,
+    /// When a fault last began or ended.
+    pub(super) changed_at: SimTime,
+    /// The nodes that are down, and not lost for good.
+    down: SortedSet<i32>,
+    /// When a fault with a duration last ended, or a node last started or was lost.
+    recovered_at: SimTime,
 }
 
 impl FaultHistory {
     /// Returns whether a fault has made the wall clock of any node jump.
     pub fn has_had_clock_jump(&self) -> bool {
         self.counts.keys().any(|kind| kind.effects().clock == ClockEffect::Jumps)
+    }
+
+    /// Returns whether any fault has begun and not ended.
+    pub fn is_any_active(&self) -> bool {
+        !self.active.is_empty()
+    }
+
+    /// Returns whether operations on a broker's disks may fail now.
+    pub fn has_disk_errors(&self, broker: BrokerId) -> bool {
+        self.lasting().any(|(kind, impairs)| {
+            kind.effects().disk.fails_operations()
+                && matches!(impairs, Impairment::Nodes(nodes) if nodes.contains(&broker.0))
+        })
+    }
+
+    /// Returns the number of active faults on a node or on one of its links.
+    pub(super) fn count_on(&self, node: BrokerId) -> usize {
+        self.active.values().filter(|(_, impairs)| impairs.hosts().contains(&node.0)).count()
+    }
+
+    /// Returns the time since which no fault has lasted and no node has been down, or [`SimTime::NEVER`].
+    pub(super) fn absent_since(&self) -> SimTime {
+        if self.lasting().next().is_none() && self.down.is_empty() { self.recovered_at } else { SimTime::NEVER }
+    }
+
+    /// The simulator reports the end of a fault without a duration only when it heals all faults.
+    fn lasting(&self) -> impl Iterator<Item = &(FaultKind, Impairment)> {
+        self.active.values().filter(|(kind, _)| kind.spec().has_duration)
     }
 
     /// Returns the faults that are in progress or have just ended, in the order in which they began.
@@ -69,12 +105,23 @@ impl FaultHistory {
         match event {
             ClusterEvent::FaultBegan { id, kind, impairs, .. } => {
                 *self.counts.entry(*kind).or_default() += 1;
+                self.active.insert(*id, (*kind, impairs.clone()));
+                self.changed_at = now;
                 self.begin(Some(*id), *kind, impairs, health, now);
             }
+            ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } => {
+                self.down.insert(*broker);
+            }
             ClusterEvent::NodeLost { broker } => {
+                self.down.remove(broker);
+                self.recovered_at = now;
                 self.begin(None, FaultKind::NodeLoss, &Impairment::Nodes(vec![*broker]), health, now);
             }
             ClusterEvent::FaultEnded { id, .. } => {
+                self.changed_at = now;
+                if self.active.remove(id).is_some_and(|(kind, _)| kind.spec().has_duration) {
+                    self.recovered_at = now;
+                }
                 for obstacle in &mut self.obstacles {
                     if obstacle.id == Some(*id) {
                         obstacle.ended_at = now;
@@ -82,8 +129,10 @@ impl FaultHistory {
                     }
                 }
             }
-            // The new process is not paused, although the fault has not ended yet.
             ClusterEvent::Started { broker } => {
+                self.down.remove(broker);
+                self.recovered_at = now;
+                // The new process is not paused, although the fault has not ended yet.
                 for obstacle in &mut self.obstacles {
                     if obstacle.kind.pauses_node() && obstacle.nodes == [BrokerId(*broker)] {
                         runtime::mark!(

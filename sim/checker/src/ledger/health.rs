@@ -35,7 +35,7 @@ pub const AFTERMATH_MAX: Duration = Duration::from_secs(11);
 /// How long a process takes to replace a wrong DNS answer, and to try the new address.
 const DNS_AFTERMATH: Duration = Duration::from_millis(1_500);
 /// The time for the delays that every run has: scheduling, disks and retry backoffs.
-const SLACK: Duration = Duration::from_millis(750);
+pub(super) const SCHEDULING_SLACK: Duration = Duration::from_millis(750);
 /// The time for the delays that `buggify!` adds to a run with `stress`.
 const STRESS_SLACK: Duration = Duration::from_millis(750);
 /// The waits that are part of ordinary operation, by which a deadline is extended as well.
@@ -402,8 +402,8 @@ impl Health {
     }
 
     /// Like [`Self::slack`], for work that needs only the controllers, and so waits for no fetch.
-    pub fn commit_slack(&self) -> Duration {
-        SLACK + self.delays + DELAYS_MAX * self.added_delay
+    pub(super) fn commit_slack(&self) -> Duration {
+        SCHEDULING_SLACK + self.delays + DELAYS_MAX * self.added_delay
     }
 
     /// Returns when a replica last became a leader or a follower, stopped, or loaded its coordinator.

@@ -38,8 +38,6 @@ impl PartitionLoss {
 #[derive(Default)]
 pub struct Losses {
     partitions: SortedMap<TopicPartition, PartitionLoss>,
-    /// The partition from whose committed log the latest event removed batches.
-    pub newly_lost: Option<TopicPartition>,
 }
 
 impl Losses {
@@ -57,6 +55,11 @@ impl Losses {
     pub fn is_lost(&self, tp: TopicPartition, offset: Offset) -> bool {
         let Some(loss) = self.partitions.get(&tp) else { return false };
         loss.batches.range(..(offset.plus(1), LeaderEpoch(i32::MIN))).rev().any(|(_, batch)| offset < batch.end())
+    }
+
+    /// Returns whether a committed record at or after this offset was lost.
+    pub(super) fn has_loss_from(&self, tp: TopicPartition, offset: Offset) -> bool {
+        self.batches_of(tp).any(|batch| offset < batch.end())
     }
 
     /// Returns whether this very batch was committed and then lost. A later leader may have it again.
@@ -135,7 +138,6 @@ impl Losses {
         } else {
             loss.unrequested.extend(lost);
         }
-        self.newly_lost = Some(tp);
     }
 
     /// Records the batches below the high watermark of a replaced leader that its successor lacks. Returns the offset
@@ -197,6 +199,7 @@ mod tests {
     use crate::{
         event::{Budget, ClusterEvent},
         invariants::fixture::{Fixture, elected, in_sync, orders, tag},
+        ledger::{Entity, Guarantee},
     };
     use metadata::record::LeaderRecoveryState;
     use storage::event::AppendOrigin;
@@ -237,7 +240,8 @@ mod tests {
         let lost = early.high_watermark(1, 0, 1, &[1], &[1]).append(2, 0, 9, 8, AppendOrigin::Leader);
         let ledger = lost.elect_uncleanly(2, 10, 1).invoked(2).ledger;
         assert_eq!(
-            [1, 2].map(|operation| ledger.exemption_rules().covers_record_at(tag(operation), orders(), Offset(0))),
+            [1, 2].map(|operation| ledger
+                .has_lost(&Entity::Record(tag(operation), orders(), vec![Offset(0)]), Guarantee::Records)),
             [true, false]
         );
     }

@@ -256,7 +256,9 @@ impl MetadataHistory {
             self.brokers_ever_registered.insert(*broker_id);
         }
         if let Record::Topic { name, topic_id } = record {
-            self.names.entry(name.to_string()).or_default().push(*topic_id);
+            let ids = self.names.entry(name.to_string()).or_default();
+            ids.push(*topic_id);
+            runtime::mark!(ids.len() > 1, "a deleted topic is created again");
         }
         if let Some(tp) = changed_partition(record)
             && let Some(leader) = self.image.partition(tp).and_then(|state| state.leader)

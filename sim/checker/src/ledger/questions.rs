@@ -13,11 +13,13 @@ mod configs;
 mod contents;
 mod exemption_rules;
 mod healthy_core;
+mod lost_guarantees;
 mod lost_successors;
 mod machines;
 mod read_progress;
 mod replication;
 mod served_log;
+mod undisturbed_time;
 
 pub use agreement::LogDivergence;
 pub use availability::Availability;
@@ -26,9 +28,11 @@ pub use configs::ConfigView;
 pub use contents::LogContents;
 pub use exemption_rules::{AnswerSource, ExemptionRules};
 pub use healthy_core::{CoreStatus, LastingFaults};
+pub use lost_guarantees::Guarantee;
 pub use machines::MachineView;
 pub use replication::ReplicationView;
 pub use served_log::ServedLog;
+pub use undisturbed_time::{Overdue, Slack, UndisturbedTime};
 
 impl Ledger {
     /// Asks which replicas a partition can rely on.

@@ -92,6 +92,6 @@ impl Ledger {
         self.metadata.new_record = None;
         self.committed.new_batches.clear();
         self.transactions.newly_committed.clear();
-        self.losses.newly_lost = None;
+        self.committed.newly_cut = None;
     }
 }

@@ -15,7 +15,8 @@
 //! of markers is not checked.
 
 use crate::event::{HandlerEvent, Inspection};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee, Slack};
 use crate::time::whole_millis;
 use collections::{SortedMap, SortedSet};
 use metadata::{config::topic_keys, record::Record as MetadataRecord};
@@ -32,7 +33,6 @@ use std::ops::Range;
 pub const INVARIANT: Invariant = Invariant {
     name: "compaction_removes_old_records",
     description: "the clean part of a compacted log has no replaced value, aborted record or expired tombstone",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<CompactionRemovesOldRecords>(&[
         EventKind::Inspection,
         EventKind::Handler,
@@ -80,15 +80,15 @@ impl Check for CompactionRemovesOldRecords {
 impl CompactionRemovesOldRecords {
     /// Returns a time before the pass that has just ended, if that pass had to let tombstones expire.
     fn expired_until(&self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Option<WallMillis> {
-        let before = ledger.now.saturating_sub(ledger.health.slack());
+        let before = ledger.now.saturating_sub(ledger.slack(Slack::Replication));
         let then = ledger.availability().image_when(broker, before)?.partition(tp)?;
         let now = ledger.metadata.image_of(broker).partition(tp)?;
 
         let must_expire = then.partition_epoch == now.partition_epoch
             && now.isr.len() == now.replicas.len()
-            && ledger.health.undisturbed_since(&[broker]) <= before
-            && ledger.clocks.are_exact()
-            && !ledger.metadata.is_quorum_restored()
+            && ledger.undisturbed(before).on(&[broker]).since == before
+            && !ledger.has_lost(&Entity::Partition(tp), Guarantee::TrueClocks)
+            && !ledger.has_lost(&Entity::Partition(tp), Guarantee::MetadataHistory)
             && !self.repair_sources.contains(&broker);
         must_expire.then(|| WallMillis(ledger.setup.start_date_ms + whole_millis(before.since_start()) as i64))
     }

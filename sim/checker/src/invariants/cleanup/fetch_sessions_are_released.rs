@@ -5,7 +5,7 @@
 //! minutes, which no run of the search lasts, and is not checked.
 
 use crate::event::{ClusterEvent, HandlerEvent, Inspection};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::ServedRequest;
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
@@ -16,7 +16,6 @@ use std::net::IpAddr;
 pub const INVARIANT: Invariant = Invariant {
     name: "fetch_sessions_are_released",
     description: "a broker keeps no fetch session that was closed or replaced, and no more than it has slots",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<FetchSessionsAreReleased>(&[
         EventKind::Inspection,
         EventKind::Handler,

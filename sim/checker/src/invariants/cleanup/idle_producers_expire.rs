@@ -10,8 +10,9 @@
 
 use super::retention_interval;
 use crate::event::Inspection;
+use crate::invariants::operations::config_span;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::invariants::{liveness::overdue, operations::config_span};
+use crate::ledger::{Entity, Guarantee};
 use crate::time::SimTime;
 use collections::SortedMap;
 use metadata::config::broker_keys;
@@ -63,7 +64,7 @@ impl IdleProducersExpire {
         }
 
         let exceeded_at = *self.exceeded_at.entry(broker).or_insert(ledger.now);
-        match overdue(ledger, exceeded_at.max(ledger.health.undisturbed_since(&[broker])), Duration::ZERO) {
+        match ledger.undisturbed(exceeded_at).on(&[broker]).exceeds(Duration::ZERO) {
             Some(late) => {
                 fail!(Node(broker), "broker {broker} needs {needed} producer ids, but has kept {kept} {late}")
             }
@@ -76,8 +77,8 @@ impl IdleProducersExpire {
         let producers = &self.active_at[&tp];
         let must_expire = ledger.metadata.image.partition(tp).is_some_and(|state| state.isr.contains(&broker))
             && ledger.availability().committing_since(tp) + retention_interval(ledger) < ledger.now
-            && ledger.clocks.are_exact()
-            && !ledger.losses.has_loss(tp)
+            && !ledger.has_lost(&Entity::Partition(tp), Guarantee::TrueClocks)
+            && !ledger.has_lost(&Entity::Partition(tp), Guarantee::WholePartition)
             && !ledger.setup.has_service();
         if !must_expire {
             return producers.len();

@@ -7,8 +7,7 @@
 //! that the number of entries triggers.
 
 use crate::event::Inspection;
-use crate::invariants::liveness::overdue;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use collections::SortedMap;
 use metadata::{config::broker_keys, event::ControllerEvent};
@@ -19,7 +18,6 @@ use std::time::Duration;
 pub const INVARIANT: Invariant = Invariant {
     name: "metadata_log_is_trimmed",
     description: "a controller takes snapshots of its metadata, and deletes the segments that they cover",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<MetadataLogIsTrimmed>(&[EventKind::Inspection, EventKind::Controller])
 };
 
@@ -50,7 +48,7 @@ impl Check for MetadataLogIsTrimmed {
                 Ok(())
             }
             AnyEvent::Inspection(Inspection::MetadataLog { segments, snapshot_crc }) => {
-                if ledger.health.undisturbed_since(&[node]) > log.inspected_at {
+                if ledger.undisturbed(log.inspected_at).on(&[node]).since > log.inspected_at {
                     *log = WatchedLog::default();
                 }
                 log.update(ledger, segments, *snapshot_crc);
@@ -86,11 +84,12 @@ impl WatchedLog {
     }
 
     fn judge(&self, ledger: &Ledger) -> Result<(), String> {
-        if let Some(late) = self.snapshot_due_at.and_then(|due_at| overdue(ledger, due_at, Duration::ZERO)) {
+        if let Some(late) = self.snapshot_due_at.and_then(|due_at| ledger.undisturbed(due_at).exceeds(Duration::ZERO)) {
             return Err(format!("has applied {} bytes, but taken no snapshot {late}", self.applied_bytes));
         }
         for (path, snapshots) in &self.closed_segments {
-            if let Some(late) = snapshots.get(1).and_then(|second| overdue(ledger, *second, Duration::ZERO)) {
+            if let Some(late) = snapshots.get(1).and_then(|second| ledger.undisturbed(*second).exceeds(Duration::ZERO))
+            {
                 return Err(format!("has kept {path} after {} later snapshots, {late}", snapshots.len()));
             }
         }

@@ -18,8 +18,9 @@
 
 use super::retention_interval;
 use crate::event::{InspectedDirectory, Inspection, segment_base};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::invariants::{liveness::overdue, operations::config_span};
+use crate::invariants::operations::config_span;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee};
 use crate::time::SimTime;
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
@@ -35,7 +36,6 @@ use storage::{directory::parse_name, event::LogEvent};
 pub const INVARIANT: Invariant = Invariant {
     name: "unused_files_are_removed",
     description: "a broker removes the files of deleted segments, removed replicas and abandoned copies",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<UnusedFilesAreRemoved>(&[
         EventKind::Inspection,
         EventKind::Log,
@@ -81,7 +81,7 @@ impl Garbage {
             Self::Deleted => delete_delay,
             Self::Quarantined => {
                 let (lowest_ms, highest_ms) = ledger.setup.property_range(broker_keys::LOG_STRAY_RETENTION_MS);
-                let expires = lowest_ms >= 0 && ledger.clocks.are_exact();
+                let expires = lowest_ms >= 0 && !ledger.has_lost(&Entity::Cluster, Guarantee::TrueClocks);
                 config_span(if expires { highest_ms.unsigned_abs() } else { u64::MAX }) + retention_interval(ledger)
             }
             Self::UnusedLog if ledger.health.has_corruption => UNOPENED_INTERVAL,
@@ -166,11 +166,11 @@ impl UnusedFilesAreRemoved {
 
         let found_at = self.found_at.entry(broker).or_default();
         let before = std::mem::take(found_at);
-        let undisturbed_since = ledger.health.undisturbed_since(&[broker]);
+        let undisturbed = ledger.undisturbed(SimTime::START).on(&[broker]);
         let delete_delay = static_delete_delay(ledger).max(self.dynamic_delete_delay);
         for (path, garbage) in found {
             let since = before.get(&path).copied().unwrap_or(ledger.now);
-            if let Some(late) = overdue(ledger, since.max(undisturbed_since), garbage.lifetime(ledger, delete_delay)) {
+            if let Some(late) = undisturbed.after(since).exceeds(garbage.lifetime(ledger, delete_delay)) {
                 return fail!(Node(broker), "broker {broker} has kept {path}, which {}, {late}", garbage.description());
             }
             found_at.insert(path, since);

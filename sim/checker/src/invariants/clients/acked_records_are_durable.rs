@@ -12,6 +12,7 @@
 
 use crate::event::NamedPartition;
 use crate::invariants::{InHistory, Invariant, Ledger, RunEnd, Verdict};
+use crate::ledger::{Entity, Guarantee};
 use history::outcomes::OutcomeName;
 use protocol::ids::Offset;
 
@@ -19,6 +20,8 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "acked_records_are_durable",
     description: "a record acknowledged with acks=all is never lost",
+    needs: &[Guarantee::Records, Guarantee::TransactionState],
+    harm: &[OutcomeName::Lost],
     in_history: InHistory::WithoutRemoval,
     ..Invariant::at_end(at_end)
 };
@@ -46,14 +49,7 @@ fn at_end(ledger: &mut Ledger, end: &RunEnd) -> Verdict {
         }
     });
     let mut lost = lost.filter(|(tag, partition, offset)| {
-        let is_destroyed = match offset {
-            Some(offset) => ledger.exemption_rules().covers_record_at(*tag, partition.by_id(), *offset),
-            None => ledger.exemption_rules().covers_offsets_from(partition.by_id(), Offset::ZERO),
-        };
-        // The record of a transaction is promised only by its commit, which `committed_transactions_are_durable` checks.
-        let is_plain = ledger.client_transactions.transaction_of(*tag).is_none();
-        let harm: &[_] = if is_plain { &[OutcomeName::Lost] } else { &[] };
-        !((is_destroyed || ledger.exemption_rules().covers_record(*tag)) && ledger.exemptions.excuse_harm(harm))
+        !INVARIANT.is_excused(ledger, &Entity::Record(*tag, partition.by_id(), Vec::from_iter(*offset)))
     });
     let Some((tag, partition, offset)) = lost.next() else { return Ok(()) };
     let lost = 1 + lost.count();

@@ -81,19 +81,18 @@ impl ClientsFollowMetadata {
     }
 
     fn check_repetitions(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Verdict {
-        let health = &ledger.health;
         let now = ledger.now;
         for entry in exchange.answers().into_iter().filter(|entry| REDIRECTIONS.contains(&entry.error())) {
             let what = format!("{exchange} has got {} for {entry}", entry.error());
             let (first, last) = self.repetitions.entry((client, what.clone())).or_insert((now, now));
-            let quiet_since = health.all_undisturbed_since().max(health.metadata_changed_at).max(health.injects_until);
             // A leader that cannot open its log gives the same errors to a client that has the right metadata.
             let has_leaders = ledger.metadata.image.partitions().all(|(tp, state)| {
                 state.leader.and_then(|id| ledger.nodes.replica(id, tp)?.leading) == Some(state.leader_epoch)
             });
             *first = if now > *last + BACKOFF_MAX || !has_leaders { now } else { *first };
             *last = now;
-            if now > quiet_since.max(*first) + REPEATS_MAX + ledger.setup.failover_allowance {
+            let quiet = ledger.undisturbed(*first).everywhere().with_same_metadata().without_stress();
+            if now > quiet.since + REPEATS_MAX + ledger.setup.failover_allowance {
                 return fail!(
                     answer(ledger, exchange, &entry),
                     "{what} for {} s, although nothing has changed",

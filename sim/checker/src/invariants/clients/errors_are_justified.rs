@@ -17,6 +17,7 @@ mod table;
 
 use crate::event::{Entry, Exchange};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Exemption;
 use crate::time::SimTime;
 use causes::ErrorResponse;
 use collections::SortedMap;
@@ -33,6 +34,15 @@ use table::Cause;
 pub const INVARIANT: Invariant = Invariant {
     name: "errors_are_justified",
     description: "every error code that a well-behaved client receives has a cause",
+    exceptions: &[
+        Exemption::InjectedDelay,
+        Exemption::QuorumRestored,
+        Exemption::LostRecord,
+        Exemption::LostGroupState,
+        Exemption::LostTransactionState,
+        Exemption::UnreportedWrite,
+        Exemption::ExceededTolerance,
+    ],
     ..Invariant::stateful::<ErrorsAreJustified>(&[EventKind::Exchange])
 };
 
@@ -90,7 +100,7 @@ impl Check for ErrorsAreJustified {
                         "a former coordinator returns COORDINATOR_NOT_AVAILABLE"
                     );
                     if let Some(exemption) = error.exemption(*cause) {
-                        ledger.exemptions.grant(exemption);
+                        INVARIANT.grants(ledger, exemption);
                     }
                 }
                 None => {

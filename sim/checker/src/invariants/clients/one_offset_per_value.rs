@@ -6,11 +6,13 @@
 
 use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 
 /// Detects records from idempotent producers that clients see at two offsets.
 pub const INVARIANT: Invariant = Invariant {
     name: "one_offset_per_value",
     description: "a record from an idempotent producer is never duplicated",
+    needs: &[Guarantee::Records, Guarantee::ProducerMemory],
     in_history: InHistory::Always,
     ..Invariant::stateless(&[EventKind::Client], check)
 };
@@ -26,13 +28,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         // A recreated topic may get the record again, if the producer never received the deleted topic's
         // acknowledgement.
         Some(_) if sent.to.topic_id != tp.topic_id => Ok(()),
-        Some(first)
-            if (&sent.to, first) != (tp, *offset)
-                && !ledger.exemption_rules().covers_retry(tp.by_id(), first.max(*offset))
-                && ![first, *offset]
-                    .into_iter()
-                    .any(|at| ledger.exemption_rules().covers_record_at(*tag, tp.by_id(), at)) =>
-        {
+        Some(first) if (&sent.to, first) != (tp, *offset) => {
             fail!(
                 Record(*tag, tp.by_id(), vec![first, *offset]),
                 "record {tag} appears at {} offset {first} and at {tp} offset {offset}",

@@ -6,7 +6,8 @@
 //! a tag count as equal.
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag, ShareAction, ShareClientEvent};
-use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Failure, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee};
 use collections::SortedMap;
 use protocol::ids::Offset;
 
@@ -14,6 +15,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "one_value_per_offset",
     description: "all clients see the same record at a given offset",
+    needs: &[Guarantee::Records, Guarantee::TransactionState],
     in_history: InHistory::Always,
     ..Invariant::stateful::<OneValuePerOffset>(&[EventKind::Client, EventKind::Member])
 };
@@ -37,28 +39,26 @@ impl Check for OneValuePerOffset {
             }
             _ => return Ok(()),
         };
-        if !self.seen.contains_key(tp) {
-            self.seen.insert(tp.clone(), SortedMap::default());
-        }
-        let seen = self.seen.get_mut(tp).expect("inserted above");
+        let seen = match self.seen.get_mut(tp) {
+            Some(seen) => seen,
+            None => self.seen.entry(tp.clone()).or_default(),
+        };
         let known = seen.entry(*offset).or_insert(tag);
         let first = *known;
-        let is_lost = |tag: Option<RecordTag>| match tag {
-            Some(tag) => {
-                ledger.exemption_rules().covers_record_at(tag, tp.by_id(), *offset)
-                    || ledger.exemption_rules().covers_record(tag)
-            }
-            None => ledger.exemption_rules().covers_offset(tp.by_id(), *offset),
+        let record = |tag: Option<RecordTag>| match tag {
+            Some(tag) => Entity::Record(tag, tp.by_id(), vec![*offset]),
+            None => Entity::offset(tp.by_id(), *offset),
         };
-        if first == tag || is_lost(tag) {
+        if first == tag || INVARIANT.is_excused(ledger, &record(tag)) {
             return Ok(());
         }
-        if is_lost(first) {
+        if INVARIANT.is_excused(ledger, &record(first)) {
             *known = tag;
             return Ok(());
         }
         let name = |tag: Option<RecordTag>| tag.map_or("a record without a tag".to_owned(), |tag| tag.to_string());
-        fail!(offset(tp.by_id(), *offset), "{tp} offset {offset} was {}, now it is {}", name(first), name(tag))
+        let message = format!("{tp} offset {offset} was {}, now it is {}", name(first), name(tag));
+        Err(Failure { entity: record(tag), message })
     }
 }
 

@@ -10,7 +10,7 @@
 
 use crate::event::{ClientEvent, NamedPartition};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Visibility;
+use crate::ledger::{Entity, Exemption, Guarantee, Visibility};
 use collections::SortedMap;
 use protocol::ids::Offset;
 
@@ -18,6 +18,8 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "polls_in_order",
     description: "a consumer receives every record once and in order, except for deleted records",
+    needs: &[Guarantee::Records],
+    exceptions: &[Exemption::LostTransactionState],
     in_history: InHistory::WithoutRemoval,
     ..Invariant::stateful::<PollsInOrder>(&[EventKind::Client])
 };
@@ -57,10 +59,11 @@ impl Check for PollsInOrder {
             Visibility::Visible => ledger.has_only_client_history() && ledger.client_transactions.writes(&from.topic),
             Visibility::Undecided => false,
         };
-        let is_lost = |at| ledger.exemption_rules().covers_offset(from.by_id(), at);
+        let is_lost = |at| INVARIANT.is_excused(ledger, &Entity::offset(from.by_id(), at));
         let was_aborted = |at| {
             ledger.client_transactions.is_read_committed(*reader)
-                && ledger.exemption_rules().covers_abort(from.by_id(), at)
+                && ledger.exemption_rules().has_lost_abort(from.by_id(), at)
+                && INVARIANT.grants(ledger, Exemption::LostTransactionState)
         };
         let may_skip = |at| is_removed(at) || is_hidden(at) || is_lost(at) || was_aborted(at);
         if *offset >= expected && (expected.0..offset.0).map(Offset).all(may_skip) {

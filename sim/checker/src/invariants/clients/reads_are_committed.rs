@@ -7,7 +7,7 @@
 //! the end of the run.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use protocol::ids::Offset;
 
@@ -15,7 +15,6 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "reads_are_committed",
     description: "consumers read only committed records",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Client], check)
 };
 

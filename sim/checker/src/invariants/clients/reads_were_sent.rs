@@ -6,13 +6,12 @@
 //! recreated topic from its predecessor.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
 
 /// Detects consumed records that no producer sent to that partition.
 pub const INVARIANT: Invariant = Invariant {
     name: "reads_were_sent",
     description: "every consumed record was produced to the partition that it was read from",
-    exempts: ExemptionScope::Nothing,
     in_history: InHistory::Always,
     ..Invariant::stateless(&[EventKind::Client], check)
 };

@@ -5,6 +5,7 @@
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee};
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicId};
 
@@ -12,6 +13,7 @@ use protocol::ids::{Offset, TopicId};
 pub const INVARIANT: Invariant = Invariant {
     name: "real_time_order",
     description: "a record acknowledged before another is sent has the lower offset",
+    needs: &[Guarantee::Records, Guarantee::TransactionState],
     in_history: InHistory::Always,
     ..Invariant::stateful::<RealTimeOrder>(&[EventKind::Client])
 };
@@ -44,8 +46,7 @@ impl Check for RealTimeOrder {
                             && before >= *offset
                             && ![before, *offset]
                                 .into_iter()
-                                .any(|at| ledger.exemption_rules().covers_offset(to.by_id(), at))
-                            && !ledger.exemption_rules().covers_record(*tag) =>
+                                .any(|at| INVARIANT.is_excused(ledger, &Entity::offset(to.by_id(), at))) =>
                     {
                         fail!(
                             Record(*tag, to.by_id(), vec![*offset]),

@@ -5,13 +5,12 @@
 //! A send with an unknown result, such as a timeout, may be read. The check looks at polls, and not at the logs.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
 
 /// Detects reads of records whose send failed definitively.
 pub const INVARIANT: Invariant = Invariant {
     name: "rejected_records_are_never_read",
     description: "a rejected record is never read",
-    exempts: ExemptionScope::Nothing,
     in_history: InHistory::Always,
     ..Invariant::stateless(&[EventKind::Client], check)
 };

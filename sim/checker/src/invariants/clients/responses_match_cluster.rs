@@ -10,19 +10,20 @@
 //! - The replica to which a consumer is sent is in the ISR, and is either the leader or in the consumer's rack.
 //!
 //! The check is not exact. A broker may answer from its own copy of the metadata, however far that lags.
-//! A wrong answer is excused if the faults have destroyed the data behind it.
+//! A wrong answer is excused while a broker may have metadata that a restore of the quorum has rolled back.
 
 mod lookups;
 
 use crate::event::{Entry, Exchange};
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::AnswerSource;
+use crate::ledger::Guarantee;
 use protocol::api;
 
 /// Detects responses whose contents the ledger contradicts.
 pub const INVARIANT: Invariant = Invariant {
     name: "responses_match_cluster",
     description: "the leaders and replicas in a response were true while its request was pending",
+    needs: &[Guarantee::CurrentMetadata],
     ..Invariant::stateless(&[EventKind::Exchange], check)
 };
 
@@ -40,11 +41,8 @@ fn check_entry(ledger: &Ledger, exchange: &Exchange, entry: &Entry<'_>) -> Resul
 fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
     for entry in exchange.answers() {
-        if let Err(what) = check_entry(ledger, exchange, &entry)
-            && !ledger.exemption_rules().covers_answer(exchange, AnswerSource::Metadata)
-        {
-            return fail!(answer(ledger, exchange, &entry), "{exchange} returned for {entry}: {what}");
-        }
+        check_entry(ledger, exchange, &entry)
+            .map_err(|what| failure!(answer(ledger, exchange, &entry), "{exchange} returned for {entry}: {what}"))?;
     }
     Ok(())
 }

@@ -6,6 +6,7 @@
 
 use crate::event::{ClientEvent, NamedPartition, RecordTag};
 use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use collections::SortedMap;
 use protocol::ids::Offset;
 
@@ -13,6 +14,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "send_order",
     description: "an idempotent producer's records appear in send order",
+    needs: &[Guarantee::ProducerMemory],
     in_history: InHistory::Always,
     ..Invariant::stateful::<SendOrder>(&[EventKind::Client])
 };
@@ -24,23 +26,23 @@ struct SendOrder {
 
 impl Check for SendOrder {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
-        match observed.event {
-            AnyEvent::Client(ClientEvent::Polled { from, offset, tag, reader: ClientEvent::DRAIN })
-                if ledger.sent.get(*tag).is_some_and(|sent| sent.safe)
-                    && !ledger.exemption_rules().covers_retry(from.by_id(), *offset) =>
-            {
-                match self.last.insert((from.clone(), tag.writer), (*tag, *offset)) {
-                    Some((earlier, at)) if earlier.operation >= tag.operation => {
-                        fail!(
-                            Record(*tag, from.by_id(), vec![*offset]),
-                            "{from}: record {earlier} at offset {at} precedes {tag} at offset {offset}"
-                        )
-                    }
-                    _ => Ok(()),
-                }
-            }
-            _ => Ok(()),
+        let AnyEvent::Client(ClientEvent::Polled { from, offset, tag, reader: ClientEvent::DRAIN }) = observed.event
+        else {
+            return Ok(());
+        };
+        if !ledger.sent.get(*tag).is_some_and(|sent| sent.safe) {
+            return Ok(());
         }
+
+        let flow = (from.clone(), tag.writer);
+        if let Some((earlier, at)) = self.last.get(&flow).filter(|(earlier, _)| earlier.operation >= tag.operation) {
+            return fail!(
+                Record(*tag, from.by_id(), vec![*offset]),
+                "{from}: record {earlier} at offset {at} precedes {tag} at offset {offset}"
+            );
+        }
+        self.last.insert(flow, (*tag, *offset));
+        Ok(())
     }
 }
 

@@ -7,7 +7,8 @@
 //! coordinator's metadata at the time of the commit determines that topic. The exemption does not extend to a later
 //! topic of the same name.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::{
@@ -25,7 +26,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "active_offsets_do_not_expire",
     description: "a group's offsets are retained while a member subscribes to the topic, or a transaction has one \
                   pending",
-    exempts: ExemptionScope::Group,
+    needs: &[Guarantee::GroupState],
     ..Invariant::stateful::<ActiveOffsetsDoNotExpire>(&[EventKind::Replica])
 };
 

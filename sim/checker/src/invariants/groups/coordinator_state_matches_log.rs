@@ -9,87 +9,68 @@
 //!
 //! The replay uses the coordinator's own code, so a record that this code always applies wrongly goes unnoticed.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{BatchContents, Exemption};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{BatchContents, Exemption, Guarantee};
 use broker_events::ReplicaEvent;
-use collections::SortedSet;
 use groups::shard::{GroupCoordinatorConfig, GroupShard, ReplayedState};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
-use storage::event::LogEvent;
 
 /// Compares the state that a coordinator loads with a replay of the uncompacted log.
 pub const INVARIANT: Invariant = Invariant {
     name: "coordinator_state_matches_log",
     description: "a coordinator loads the group state that was written, with or without compaction",
-    exempts: ExemptionScope::Replica,
-    ..Invariant::stateful::<CoordinatorStateMatchesLog>(&[EventKind::Replica, EventKind::Log])
+    needs: &[Guarantee::ReplicaHistory],
+    exceptions: &[Exemption::LossInPartition, Exemption::UnreportedWrite],
+    ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
-#[derive(Default)]
-struct CoordinatorStateMatchesLog {
-    /// The partitions that have had a failed write.
-    failed: SortedSet<TopicPartition>,
-}
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
+    let AnyEvent::Replica(ReplicaEvent::CoordinatorLoaded { partition, end, recorded, .. }) = observed.event else {
+        return Ok(());
+    };
+    let Some(expected) = replay(ledger, observed.broker, *partition, *end) else { return Ok(()) };
+    let Some(difference) = recorded.difference(&expected) else { return Ok(()) };
 
-impl Check for CoordinatorStateMatchesLog {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
-        if let AnyEvent::Log(LogEvent::Failed { partition, .. }) = observed.event {
-            self.failed.insert(*partition);
-        }
-        let AnyEvent::Replica(ReplicaEvent::CoordinatorLoaded { partition, end, recorded, .. }) = observed.event else {
-            return Ok(());
-        };
-        let Some(expected) = self.replay(ledger, observed.broker, *partition, *end) else { return Ok(()) };
-        let Some(difference) = recorded.difference(&expected) else { return Ok(()) };
-
-        let removed = ledger.contents().group_records_with_lost_successor(observed.broker, *partition, *end);
-        let unexplained = recorded.difference_apart_from(&expected, &removed);
-        if unexplained.is_none() && ledger.exemptions.grant(Exemption::LossInPartition) {
-            return Ok(());
-        }
-        fail!(
-            Replica(observed.broker, *partition),
-            "broker {} loaded {partition} up to {end}, but its state differs from the written records: {}",
-            observed.broker,
-            unexplained.unwrap_or(difference)
-        )
+    let removed = ledger.contents().group_records_with_lost_successor(observed.broker, *partition, *end);
+    let unexplained = recorded.difference_apart_from(&expected, &removed);
+    if unexplained.is_none() && INVARIANT.grants(ledger, Exemption::LossInPartition) {
+        return Ok(());
     }
+    fail!(
+        Replica(observed.broker, *partition),
+        "broker {} loaded {partition} up to {end}, but its state differs from the written records: {}",
+        observed.broker,
+        unexplained.unwrap_or(difference)
+    )
 }
-
-impl CoordinatorStateMatchesLog {
-    /// Replays a replica's log as if it had never been compacted. Returns `None` if the log has an unreported batch
-    /// that a coordinator may have written.
-    fn replay(
-        &self,
-        ledger: &Ledger,
-        broker: BrokerId,
-        partition: TopicPartition,
-        end: Offset,
-    ) -> Option<ReplayedState> {
-        let mut groups = GroupShard::new(GroupCoordinatorConfig::default());
-        for contents in ledger.contents().coordinator_log(broker, partition, end) {
-            match contents {
-                Some(BatchContents::Plain(records)) => {
-                    for record in records.iter() {
-                        groups.load(record.clone());
-                    }
+/// Replays a replica's log as if it had never been compacted. Returns `None` if the log has an unreported batch
+/// that a coordinator may have written.
+fn replay(ledger: &Ledger, broker: BrokerId, partition: TopicPartition, end: Offset) -> Option<ReplayedState> {
+    let mut groups = GroupShard::new(GroupCoordinatorConfig::default());
+    for contents in ledger.contents().coordinator_log(broker, partition, end) {
+        match contents {
+            Some(BatchContents::Plain(records)) => {
+                for record in records.iter() {
+                    groups.load(record.clone());
                 }
-                Some(BatchContents::Transactional(producer, records)) => {
-                    for record in records.iter() {
-                        groups.load_transactional(*producer, record.clone());
-                    }
-                }
-                Some(BatchContents::Marker(producer, result)) => {
-                    groups.end_transaction(*producer, *result);
-                }
-                None if self.failed.contains(&partition) && ledger.exemptions.grant(Exemption::UnreportedWrite) => {
-                    return None;
-                }
-                None => {}
             }
+            Some(BatchContents::Transactional(producer, records)) => {
+                for record in records.iter() {
+                    groups.load_transactional(*producer, record.clone());
+                }
+            }
+            Some(BatchContents::Marker(producer, result)) => {
+                groups.end_transaction(*producer, *result);
+            }
+            None if ledger.transactions.has_failed_write(partition)
+                && INVARIANT.grants(ledger, Exemption::UnreportedWrite) =>
+            {
+                return None;
+            }
+            None => {}
         }
-        Some(groups.replayed_state())
     }
+    Some(groups.replayed_state())
 }
 
 #[cfg(test)]
@@ -99,7 +80,7 @@ mod tests {
     use groups::record::Record;
     use protocol::ids::LeaderEpoch;
     use std::sync::Arc;
-    use storage::event::{AppendOrigin, CleanedBatch};
+    use storage::event::{AppendOrigin, CleanedBatch, LogEvent};
 
     /// Two batches are written, and broker 2 has replicated the first `batches` of them.
     fn replicated(batches: i64) -> Fixture {

@@ -7,7 +7,8 @@
 //! coordinator that has been replaced are not checked.
 
 use crate::event::{MemberAction, MemberEvent};
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::ReplicaEvent;
 use groups::{ids::MemberEpoch, record::Record};
 use protocol::ids::Offset;
@@ -16,7 +17,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "generations_advance",
     description: "a group's generation or epoch never decreases, and is committed before a member receives it",
-    exempts: ExemptionScope::Group,
+    needs: &[Guarantee::GroupState],
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Member], check)
 };
 
@@ -48,29 +49,29 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
 
 fn check_monotonic(ledger: &Ledger, base_offset: Offset, record: &Record) -> Verdict {
     let groups = &ledger.groups;
-    let (subject, before, after) = match record {
+    let (what, member, before, after) = match record {
         Record::ClassicGroup { group, value: Some(value) } => {
             let before = groups.classic(group).rev().find(|(end, _)| *end <= base_offset);
-            (
-                format!("the generation of {group}"),
-                before.and_then(|(_, value)| Some(value?.generation.0)),
-                value.generation.0,
-            )
+            ("generation", None, before.and_then(|(_, value)| Some(value?.generation.0)), value.generation.0)
         }
         Record::ConsumerGroup { group, value: Some(value) } => {
             let before = groups.epochs(group).rev().find(|(end, _)| *end <= base_offset);
-            (format!("the epoch of {group}"), before.and_then(|(_, epoch)| Some(epoch?.0)), value.epoch.0)
+            ("epoch", None, before.and_then(|(_, epoch)| Some(epoch?.0)), value.epoch.0)
         }
         // A static member that leaves temporarily has no epoch until it rejoins.
         Record::CurrentAssignment { group, member, value: Some(value) } if value.member_epoch >= MemberEpoch::JOIN => {
             let before = groups.assignments(group).rev().find(|(end, id, _)| *end <= base_offset && *id == member);
             let before = before.and_then(|(_, _, value)| Some(value?.member_epoch.0));
-            (format!("the epoch of {member} in {group}"), before, value.member_epoch.0)
+            ("epoch", Some(member), before, value.member_epoch.0)
         }
         _ => return Ok(()),
     };
     match before {
-        Some(before) if before > after => fail!(group(record.group()), "{subject} decreased from {before} to {after}"),
+        Some(before) if before > after => {
+            let group = record.group();
+            let owner = member.map_or(group.to_string(), |member| format!("{member} in {group}"));
+            fail!(group(group), "the {what} of {owner} decreased from {before} to {after}")
+        }
         Some(_) | None => Ok(()),
     }
 }

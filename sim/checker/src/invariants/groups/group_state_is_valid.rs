@@ -8,26 +8,20 @@
 //! A group is excused if the faults destroyed its records, or once a write to its partition of `__consumer_offsets` has
 //! failed.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Exemption;
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::{ClassicGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record, TopicPartitions};
-use protocol::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
-use storage::event::LogEvent;
+use protocol::ids::{Offset, PartitionIndex, TopicId};
 
 /// Checks each batch that changes a group.
 pub const INVARIANT: Invariant = Invariant {
     name: "group_state_is_valid",
     description: "a group's records form a valid state",
-    ..Invariant::stateful::<GroupStateIsValid>(&[EventKind::Replica, EventKind::Log])
+    needs: &[Guarantee::GroupState, Guarantee::KnownWrites],
+    ..Invariant::stateless(&[EventKind::Replica], check)
 };
-
-#[derive(Default)]
-struct GroupStateIsValid {
-    /// The partitions that have had a failed write.
-    failed: SortedSet<TopicPartition>,
-}
 
 /// A group as its records describe it.
 #[derive(Default)]
@@ -138,37 +132,24 @@ impl<'a> LoggedGroup<'a> {
     }
 }
 
-impl GroupStateIsValid {
-    fn verdict(&self, ledger: &Ledger, name: &str, what: &str) -> Verdict {
-        let has_failed = ledger.metadata.offsets_partition(name).is_some_and(|tp| self.failed.contains(&tp));
-        let is_excused = ledger.exemption_rules().has_group_lost_state(name)
-            && ledger.exemptions.grant(Exemption::LostGroupState)
-            || has_failed && ledger.exemptions.grant(Exemption::UnreportedWrite);
-        if is_excused { Ok(()) } else { fail!(group(name), "group {name}: {what}") }
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
+    let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records }) =
+        observed.event
+    else {
+        return Ok(());
+    };
+    if !ledger.groups.is_latest(*partition, *leader_epoch) {
+        return Ok(());
     }
-}
 
-impl Check for GroupStateIsValid {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
-        match observed.event {
-            AnyEvent::Log(LogEvent::Failed { partition, .. }) => {
-                self.failed.insert(*partition);
-            }
-            AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records })
-                if ledger.groups.is_latest(*partition, *leader_epoch) =>
-            {
-                let changes = records.iter().filter(|it| !matches!(it, Record::Offset { .. }) && !it.is_no_op());
-                for name in changes.map(Record::group).collect::<SortedSet<_>>() {
-                    let old = LoggedGroup::before(ledger, name, *base_offset);
-                    if let Some(what) = LoggedGroup::before(ledger, name, *end).defect(&old) {
-                        self.verdict(ledger, name, what)?;
-                    }
-                }
-            }
-            _ => {}
+    let changes = records.iter().filter(|it| !matches!(it, Record::Offset { .. }) && !it.is_no_op());
+    for name in changes.map(Record::group).collect::<SortedSet<_>>() {
+        let old = LoggedGroup::before(ledger, name, *base_offset);
+        if let Some(what) = LoggedGroup::before(ledger, name, *end).defect(&old) {
+            INVARIANT.judge(ledger, fail!(group(name), "group {name}: {what}"))?;
         }
-        Ok(())
     }
+    Ok(())
 }
 
 #[cfg(test)]

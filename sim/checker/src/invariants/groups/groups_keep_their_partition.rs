@@ -5,7 +5,7 @@
 //! There are no exemptions: the controller rejects adding partitions to `__consumer_offsets`. A quorum that is restored
 //! from a backup without that topic creates another one, in which the rule holds again.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use groups::ids::GroupId;
@@ -15,7 +15,6 @@ use protocol::ids::TopicPartition;
 pub const INVARIANT: Invariant = Invariant {
     name: "groups_keep_their_partition",
     description: "a group stays in one partition of __consumer_offsets, with its members and offsets",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<GroupsKeepTheirPartition>(&[EventKind::Replica])
 };
 

@@ -21,10 +21,8 @@
 //! if the group was ever assigned one of its partitions, and the timeline keeps a member for it.
 
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag};
-use crate::invariants::{
-    AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, RunEnd, Verdict,
-};
-use crate::ledger::Exemption;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict};
+use crate::ledger::{Entity, Exemption, Guarantee};
 use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -37,7 +35,8 @@ use storage::event::{AppendOrigin, LogEvent};
 pub const INVARIANT: Invariant = Invariant {
     name: "groups_skip_nothing",
     description: "a group commits only offsets that it has read up to, and eventually reads every record",
-    exempts: ExemptionScope::Group,
+    needs: &[Guarantee::GroupState],
+    exceptions: &[Exemption::RecreatedTopic, Exemption::LostTransactionState],
     ..Invariant::stateful::<GroupsSkipNothing>(&[
         EventKind::Replica,
         EventKind::Client,
@@ -164,9 +163,9 @@ impl Check for GroupsSkipNothing {
                 let last = last.min(late.max(self.acknowledged_end.get(&tp.by_id()).copied().unwrap_or_default()));
                 if let Some(read) = ledger.group_read_offset(group, &tp).filter(|read| *read < last)
                     && !(ledger.reads.has_read_same_name_topic(group, &tp)
-                        && ledger.exemptions.grant(Exemption::RecreatedTopic))
+                        && INVARIANT.grants(ledger, Exemption::RecreatedTopic))
                     && !(is_hanging_at(ledger, tp.by_id(), read)
-                        && ledger.exemptions.grant(Exemption::LostTransactionState))
+                        && INVARIANT.grants(ledger, Exemption::LostTransactionState))
                 {
                     return fail!(
                         Read(group.clone(), tp.by_id(), read),
@@ -189,11 +188,12 @@ fn is_hanging_at(ledger: &Ledger, tp: TopicPartition, offset: Offset) -> bool {
         }
 
         let first = open.first_offset();
-        let is_below_loss = (first.0..offset.0).any(|between| ledger.losses.is_lost(tp, Offset(between)));
+        let is_below_loss = (first.0..offset.0)
+            .any(|between| ledger.has_lost(&Entity::offset(tp, Offset(between)), Guarantee::Records));
         let holds_back = first == offset
             || is_below_loss
             || (first < offset && ledger.losses.has_lost_marker_above(tp, open, offset));
-        if holds_back && ledger.exemption_rules().has_producer_lost_state(open.producer().id) {
+        if holds_back && ledger.has_lost(&Entity::Producer(open.producer().id), Guarantee::TransactionState) {
             return true;
         }
     }

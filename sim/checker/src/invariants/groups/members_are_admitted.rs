@@ -6,13 +6,12 @@
 //! `errors_are_justified` then requires that the group has had enough other members.
 
 use crate::event::{MemberAction, MemberEvent};
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 
 /// Detects group members that a coordinator rejects without cause.
 pub const INVARIANT: Invariant = Invariant {
     name: "members_are_admitted",
     description: "a coordinator admits every member that follows the group protocol",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Member], check)
 };
 

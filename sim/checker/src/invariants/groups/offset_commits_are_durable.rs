@@ -9,7 +9,8 @@
 //! A fetch may return no offset once the coordinator has deleted it, or its topic is deleted.
 
 use crate::event::{CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use collections::SortedMap;
 use groups::record::CommittedOffset;
 use protocol::ids::Offset;
@@ -18,7 +19,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "offset_commits_are_durable",
     description: "an acknowledged offset commit is durable, and a later offset fetch returns it or a newer one",
-    exempts: ExemptionScope::Group,
+    needs: &[Guarantee::GroupState],
     ..Invariant::stateful::<OffsetCommitsAreDurable>(&[EventKind::Member])
 };
 

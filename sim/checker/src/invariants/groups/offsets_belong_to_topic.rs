@@ -11,7 +11,8 @@
 //!   OffsetCommit has no topic ids before version 10, so the coordinator cannot distinguish the two topics.
 
 use crate::event::{Exchange, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use collections::SortedMap;
 use groups::record::CommittedOffset;
 use protocol::{api, error_code::ErrorCode, ids::BrokerId};
@@ -20,7 +21,7 @@ use protocol::{api, error_code::ErrorCode, ids::BrokerId};
 pub const INVARIANT: Invariant = Invariant {
     name: "offsets_belong_to_topic",
     description: "fetched offsets belong to the topic that currently has the name",
-    exempts: ExemptionScope::Group,
+    needs: &[Guarantee::GroupState],
     ..Invariant::stateful::<OffsetsBelongToTopic>(&[EventKind::Member, EventKind::Exchange])
 };
 

@@ -5,7 +5,8 @@
 //! its own log, since it cannot commit. Share coordinators are not checked here.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::{ReplicaEvent, TransactionEvent};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -14,7 +15,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "one_coordinator",
     description: "a coordinator writes only after it has loaded its whole partition in the current leader epoch",
-    exempts: ExemptionScope::Replica,
+    needs: &[Guarantee::ReplicaHistory],
     ..Invariant::stateful::<OneCoordinator>(&[EventKind::Replica, EventKind::Simulator])
 };
 

@@ -11,8 +11,8 @@
 
 use super::readmissions::Readmissions;
 use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Exemption;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Exemption, Guarantee};
 use crate::time::{SimTime, whole_millis};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -23,7 +23,8 @@ use protocol::ids::TopicId;
 pub const INVARIANT: Invariant = Invariant {
     name: "one_owner",
     description: "within a generation, each partition is consumed by at most one member",
-    exempts: ExemptionScope::Group,
+    needs: &[Guarantee::GroupState],
+    exceptions: &[Exemption::ReadmittedMember, Exemption::MissedRebalance],
     ..Invariant::stateful::<OneOwner>(&[EventKind::Replica, EventKind::Member, EventKind::Client])
 };
 
@@ -85,7 +86,7 @@ impl Check for OneOwner {
                 if let Some(Takeover { partition, taker, taker_id }) =
                     self.overtaken.get(&(member.clone(), *generation))
                     && is_deleted(taker_id) == is_deleted(id)
-                    && !(is_readmitted && ledger.exemptions.grant(Exemption::ReadmittedMember))
+                    && !(is_readmitted && INVARIANT.grants(ledger, Exemption::ReadmittedMember))
                 {
                     return fail!(
                         group(&member.group),
@@ -187,7 +188,7 @@ impl OneOwner {
         }
 
         let has_timed_out = whole_millis(now - *joined_at) >= stored.rebalance_timeout_ms as u64;
-        has_timed_out && ledger.exemptions.grant(Exemption::MissedRebalance)
+        has_timed_out && INVARIANT.grants(ledger, Exemption::MissedRebalance)
     }
 
     /// Checks that a group member consumes only partitions that it owns.

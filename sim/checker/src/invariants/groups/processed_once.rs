@@ -10,8 +10,8 @@
 
 use super::readmissions::Readmissions;
 use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Exemption;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Exemption, Guarantee};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::{CommittedOffset, Record};
@@ -25,7 +25,8 @@ type OffsetKey = (String, String, PartitionIndex);
 pub const INVARIANT: Invariant = Invariant {
     name: "processed_once",
     description: "a group that commits before it processes never processes a record twice",
-    exempts: ExemptionScope::Group,
+    needs: &[Guarantee::GroupState, Guarantee::LaterRecords],
+    exceptions: &[Exemption::LateCommit, Exemption::ReadmittedMember],
     ..Invariant::stateful::<ProcessedOnce>(&[EventKind::Replica, EventKind::Client, EventKind::Member])
 };
 
@@ -50,6 +51,7 @@ impl ProcessedOnce {
         let (Ok(reader), Ok(attempt)) = (reader.parse(), attempt.parse()) else { return };
         match self.latest.get(&key) {
             Some(&(last_reader, last_attempt, end)) if last_reader == reader && attempt < last_attempt => {
+                runtime::mark!("a late commit moves the offset of an at-most-once group back");
                 self.rewound.push((key, value.offset..end));
             }
             _ => {
@@ -78,12 +80,12 @@ impl Check for ProcessedOnce {
                 let is_rewound = |((of, topic, partition), range): &(OffsetKey, Range<Offset>)| {
                     (of, &**topic, *partition) == (group, &*from.topic, from.partition) && range.contains(offset)
                 };
-                // A member whose position was lost resets it.
+                // The failure is about one read, so the loss of the whole group has to be asked for.
                 let is_excused = || {
-                    ledger.exemption_rules().covers_offsets_from(from.by_id(), *offset)
-                        || self.rewound.iter().any(is_rewound) && ledger.exemptions.grant(Exemption::LateCommit)
+                    INVARIANT.is_excused(ledger, &Entity::group(group))
+                        || self.rewound.iter().any(is_rewound) && INVARIANT.grants(ledger, Exemption::LateCommit)
                         || self.repeatable.get(&(group.clone(), from.clone())).is_some_and(|last| offset <= last)
-                            && ledger.exemptions.grant(Exemption::ReadmittedMember)
+                            && INVARIANT.grants(ledger, Exemption::ReadmittedMember)
                 };
                 if !processed.entry(from.clone()).or_default().insert(*offset) && !is_excused() {
                     return fail!(

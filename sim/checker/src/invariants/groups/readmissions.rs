@@ -34,6 +34,7 @@ impl Readmissions {
             }
             AnyEvent::Replica(ReplicaEvent::GroupsWritten { records, .. }) => {
                 let member = self.clients.get(&admitted_classic_member(records)?)?;
+                runtime::mark!("a consumer group admits a classic member again");
                 Some((member, self.owned.get(member)?))
             }
             _ => None,

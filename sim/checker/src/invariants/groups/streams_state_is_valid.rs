@@ -10,8 +10,8 @@
 //! `group_coordinator_matches_model` checks which tasks exist, and when a member may lose one. Exemption: after a
 //! failed write, the log may have a batch that the coordinator never reported.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Exemption, LoggedStreamsGroup};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Guarantee, LoggedStreamsGroup};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::{
@@ -19,50 +19,36 @@ use groups::{
     record::{Record, StreamsRecord, TaskId, TaskRole, Tasks},
     shard::{GroupCoordinatorConfig, GroupShard},
 };
-use protocol::ids::{Offset, TopicPartition};
-use storage::event::LogEvent;
+use protocol::ids::Offset;
 
 /// Checks each streams group that a batch changes.
 pub const INVARIANT: Invariant = Invariant {
     name: "streams_state_is_valid",
     description: "a streams group's tasks have one owner, are assigned evenly and stay, and survive any replay",
-    exempts: ExemptionScope::Group,
-    ..Invariant::stateful::<StreamsStateIsValid>(&[EventKind::Replica, EventKind::Log])
+    needs: &[Guarantee::GroupState, Guarantee::KnownWrites],
+    ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
 /// The number of latest records that the simulated loader reads only after their compaction.
 const COMPACTED_RECORDS: usize = 12;
 
-#[derive(Default)]
-struct StreamsStateIsValid {
-    /// The partitions that have had a failed write.
-    failed: SortedSet<TopicPartition>,
-}
-
-impl Check for StreamsStateIsValid {
-    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
-        if let AnyEvent::Log(LogEvent::Failed { partition, .. }) = observed.event {
-            self.failed.insert(*partition);
-        }
-        let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records }) =
-            observed.event
-        else {
-            return Ok(());
-        };
-        if !ledger.groups.is_latest(*partition, *leader_epoch) {
-            return Ok(());
-        }
-
-        let changes = records.iter().filter(|record| matches!(record, Record::Streams { .. }));
-        for id in changes.map(Record::group).collect::<SortedSet<_>>() {
-            if let Err(what) = check_batch(ledger, id, *base_offset, *end)
-                && !(self.failed.contains(partition) && ledger.exemptions.grant(Exemption::UnreportedWrite))
-            {
-                return fail!(group(id), "streams group {id}: {what}");
-            }
-        }
-        Ok(())
+fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
+    let AnyEvent::Replica(ReplicaEvent::GroupsWritten { partition, leader_epoch, base_offset, end, records }) =
+        observed.event
+    else {
+        return Ok(());
+    };
+    if !ledger.groups.is_latest(*partition, *leader_epoch) {
+        return Ok(());
     }
+
+    let changes = records.iter().filter(|record| matches!(record, Record::Streams { .. }));
+    for id in changes.map(Record::group).collect::<SortedSet<_>>() {
+        if let Err(what) = check_batch(ledger, id, *base_offset, *end) {
+            INVARIANT.judge(ledger, fail!(group(id), "streams group {id}: {what}"))?;
+        }
+    }
+    Ok(())
 }
 
 fn check_batch(ledger: &Ledger, id: &GroupId, base_offset: Offset, end: Offset) -> Result<(), String> {

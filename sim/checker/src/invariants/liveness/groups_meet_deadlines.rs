@@ -12,10 +12,10 @@
 //! Each deadline has some slack. It starts again after a fault on the member or its coordinator, or when the group's
 //! partition of `__consumer_offsets` could not commit. Share groups are not checked.
 
-use super::{Schedule, overdue};
+use super::Schedule;
 use crate::event::Exchange;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Exemption, GroupSessions, MemberSession};
+use crate::ledger::{GroupSessions, Guarantee, MemberSession, UndisturbedTime};
 use crate::time::SimTime;
 use client::connection::RequestStage;
 use collections::SortedMap;
@@ -27,6 +27,7 @@ use std::time::Duration;
 pub const INVARIANT: Invariant = Invariant {
     name: "groups_meet_deadlines",
     description: "a silent member is removed within its session timeout, and a rebalance ends within its timeout",
+    needs: &[Guarantee::GroupState],
     ..Invariant::stateful::<GroupsMeetDeadlines>(&[EventKind::Exchange])
 };
 
@@ -39,31 +40,21 @@ struct GroupsMeetDeadlines {
     unanswered: SortedMap<BrokerId, u32>,
 }
 
-/// Returns the time since which the coordinator of a group has been able to serve a client.
-fn serving_since(ledger: &Ledger, group: &str, client: Option<BrokerId>) -> SimTime {
-    let Some(tp) = ledger.metadata.offsets_partition(group) else {
-        return SimTime::NEVER;
-    };
+/// Returns the time for which the coordinator of a group has been able to serve a client.
+fn serving<'a>(ledger: &'a Ledger, group: &str, client: Option<BrokerId>) -> UndisturbedTime<'a> {
+    let Some(tp) = ledger.metadata.offsets_partition(group) else { return ledger.undisturbed(SimTime::NEVER) };
     let parties: Vec<BrokerId> =
         ledger.metadata.image.partition(tp).and_then(|it| it.leader).into_iter().chain(client).collect();
-    ledger.availability().committing_since(tp).max(ledger.health.undisturbed_since(&parties))
+    ledger.undisturbed(SimTime::START).with_commits(tp).on(&parties)
 }
 
-/// Like [`serving_since`], for the broker that a client has asked. A former coordinator may not know that it is one
-/// for as long as any fault lasts.
-fn answering_since(ledger: &Ledger, group: &str, client: Option<BrokerId>, asked: BrokerId) -> SimTime {
+/// Like [`serving`], for the broker that a client has asked. A former coordinator may not know that it is one for as long
+/// as any fault lasts.
+fn answering<'a>(ledger: &'a Ledger, group: &str, client: Option<BrokerId>, asked: BrokerId) -> UndisturbedTime<'a> {
     let coordinator =
         ledger.metadata.offsets_partition(group).and_then(|tp| ledger.metadata.image.partition(tp)?.leader);
-    let informed_since =
-        if coordinator == Some(asked) { SimTime::START } else { ledger.health.all_undisturbed_since() };
-    serving_since(ledger, group, client).max(informed_since)
-}
-
-/// Like [`overdue`], unless the group has lost records.
-fn missed(ledger: &Ledger, group: &str, since: SimTime, timeout: Duration) -> Option<String> {
-    let is_excused =
-        || ledger.exemption_rules().has_group_lost_state(group) && ledger.exemptions.grant(Exemption::LostGroupState);
-    overdue(ledger, since, timeout).filter(|_| !is_excused())
+    let serving = serving(ledger, group, client);
+    if coordinator == Some(asked) { serving } else { serving.everywhere() }
 }
 
 /// Returns how long a member may be silent. One that waits in a rebalance has its session restarted after each phase.
@@ -83,18 +74,22 @@ impl GroupsMeetDeadlines {
                 let seen_at = before.get(&key).filter(|(seen, _)| seen == current).map_or(ledger.now, |(_, at)| *at);
                 self.assignments.insert(key, (current.clone(), seen_at));
                 let Some(member) = group.members.get(&**id) else { continue };
-                let since = serving_since(ledger, name, member.client).max(seen_at);
-                if let Some(late) = missed(ledger, name, since.max(member.spoke_at), silence_max(group, member)) {
-                    return fail!(group(name), "{id} is still a member of {name}, and has been silent {late}");
+                let assigned = serving(ledger, name, member.client).after(seen_at);
+                if let Some(late) = assigned.after(member.spoke_at).exceeds(silence_max(group, member)) {
+                    INVARIANT.judge(
+                        ledger,
+                        fail!(group(name), "{id} is still a member of {name}, and has been silent {late}"),
+                    )?;
                 }
                 // A classic member first has to rejoin and to sync, and has a timeout for each.
                 let is_revoking =
                     member.joined.is_some() && current.pending_revocation.values().any(|it| !it.is_empty());
-                if is_revoking && let Some(late) = missed(ledger, name, since, group.rebalance_timeout) {
-                    return fail!(
+                if is_revoking && let Some(late) = assigned.exceeds(group.rebalance_timeout) {
+                    let verdict = fail!(
                         group(name),
                         "{id} is still a member of {name}, and has not revoked its partitions {late}"
                     );
+                    INVARIANT.judge(ledger, verdict)?;
                 }
             }
         }
@@ -113,12 +108,13 @@ impl GroupsMeetDeadlines {
         let Some(group) = ledger.sessions.groups.get(name).filter(|_| was_alone) else { return Ok(()) };
         // A broker that loses power drops the request without closing the connection, and the client times out.
         if exchange.response().is_none()
-            && ledger.health.undisturbed_since(&[exchange.broker, client]) > exchange.sent_at
+            && ledger.undisturbed(exchange.sent_at).on(&[exchange.broker, client]).since > exchange.sent_at
         {
             return Ok(());
         }
-        let since = answering_since(ledger, name, Some(client), exchange.broker).max(exchange.sent_at);
-        let late = missed(ledger, name, since, group.rebalance_timeout);
+        let late = answering(ledger, name, Some(client), exchange.broker)
+            .after(exchange.sent_at)
+            .exceeds(group.rebalance_timeout);
         late.map_or(Ok(()), |late| fail!(group(name), "{exchange} has waited for the rebalance of {name} {late}"))
     }
 }
@@ -132,10 +128,10 @@ fn check_classic_group(ledger: &Ledger, exchange: &Exchange) -> Verdict {
     for id in record.members.iter().map(|member| &member.member) {
         let Some(member) = group.members.get(&**id) else { continue };
         // Each rebalance restarts the session of an absent static member.
-        let since = answering_since(ledger, name, member.client, exchange.broker);
-        let since = since.max(member.spoke_at).max(group.rebalanced_at);
+        let silence =
+            answering(ledger, name, member.client, exchange.broker).after(member.spoke_at).after(group.rebalanced_at);
         let in_flight = ledger.now - exchange.sent_at;
-        if let Some(late) = missed(ledger, name, since, silence_max(group, member) + in_flight) {
+        if let Some(late) = silence.exceeds(silence_max(group, member) + in_flight) {
             return fail!(group(name), "{name} is stable with {id}, which has been silent {late}");
         }
     }
@@ -146,9 +142,9 @@ impl Check for GroupsMeetDeadlines {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
         if exchange.is(&[api::JOIN_GROUP, api::SYNC_GROUP]) {
-            self.check_rebalance(ledger, observed.broker, exchange)?;
+            INVARIANT.judge(ledger, self.check_rebalance(ledger, observed.broker, exchange))?;
         } else if exchange.is(&[api::HEARTBEAT]) && exchange.response().is_some_and(|it| it.number("error_code") == 0) {
-            check_classic_group(ledger, exchange)?;
+            INVARIANT.judge(ledger, check_classic_group(ledger, exchange))?;
         }
         if self.schedule.is_due(ledger) { self.check_consumer_groups(ledger) } else { Ok(()) }
     }

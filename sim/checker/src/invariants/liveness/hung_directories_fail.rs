@@ -5,7 +5,7 @@
 //! hang is the only fault on that broker and the controllers can commit. It starts again whenever any fault begins or
 //! ends. The check counts the broker's remaining directories, and does not ask which one has failed.
 
-use super::{Schedule, overdue};
+use super::Schedule;
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
@@ -24,34 +24,20 @@ pub const INVARIANT: Invariant = Invariant {
 #[derive(Default)]
 struct HungDirectoriesFail {
     schedule: Schedule,
-    /// The active faults, by id.
-    faults: SortedMap<u32, ActiveFault>,
-    /// The time of the latest change to these.
-    changed_at: SimTime,
+    /// The broker of each hang by the id of its fault, and the number of log directories that it may keep.
+    hangs: SortedMap<u32, (BrokerId, usize)>,
 }
 
-struct ActiveFault {
-    nodes: Vec<i32>,
-    /// For a hang, the number of log directories that the broker may keep.
-    directories_max: Option<usize>,
-}
+fn check_hang(ledger: &Ledger, id: BrokerId, directories_max: usize) -> Verdict {
+    if !ledger.metadata.image.broker(id).is_some_and(|it| !it.fenced && it.directories.len() > directories_max) {
+        return Ok(());
+    }
 
-impl HungDirectoriesFail {
-    fn check_hang(&self, ledger: &Ledger, node: i32, directories_max: usize) -> Verdict {
-        let id = BrokerId(node);
-        let has_other_fault = self.faults.values().filter(|fault| fault.nodes.contains(&node)).count() > 1;
-        let is_in_service =
-            ledger.metadata.image.broker(id).is_some_and(|it| !it.fenced && it.directories.len() > directories_max);
-        if has_other_fault || !is_in_service {
-            return Ok(());
-        }
-        let timeout = [broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS, broker_keys::BROKER_SESSION_TIMEOUT_MS]
-            .map(|key| ledger.health.timeout(key));
-        match overdue(ledger, self.changed_at.max(ledger.availability().deciding_since(&[], id)), timeout.iter().sum())
-        {
-            Some(late) => fail!(Node(id), "broker {id} still has a log directory that has hung {late}"),
-            None => Ok(()),
-        }
+    let timeout = ledger.longest_timeout(broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS)
+        + ledger.longest_timeout(broker_keys::BROKER_SESSION_TIMEOUT_MS);
+    match ledger.undisturbed(SimTime::START).with_one_fault_on(id).with_quorum(&[], id).exceeds(timeout) {
+        Some(late) => fail!(Node(id), "broker {id} still has a log directory that has hung {late}"),
+        None => Ok(()),
     }
 }
 
@@ -59,30 +45,25 @@ impl Check for HungDirectoriesFail {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::FaultBegan { id, kind, impairs, .. }) => {
-                let nodes = impairs.hosts();
                 let directories_max = match kind.effects().disk {
                     DiskEffect::Hung => Some(0),
                     DiskEffect::DirectoryHung => Some(ledger.setup.log_directories.saturating_sub(1)),
                     _ => None,
                 };
-                self.faults.insert(*id, ActiveFault { nodes, directories_max });
-                self.changed_at = observed.at;
-            }
-            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) if self.faults.remove(id).is_some() => {
-                self.changed_at = observed.at;
-            }
-            AnyEvent::Simulator(ClusterEvent::DisksResumed { broker }) => {
-                for fault in self.faults.values_mut().filter(|fault| fault.nodes.contains(broker)) {
-                    fault.directories_max = None;
+                if let Some((node, directories_max)) = impairs.hosts().first().zip(directories_max) {
+                    self.hangs.insert(*id, (BrokerId(*node), directories_max));
                 }
+            }
+            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => _ = self.hangs.remove(id),
+            AnyEvent::Simulator(ClusterEvent::DisksResumed { broker }) => {
+                self.hangs.retain(|_, (id, _)| id.0 != *broker)
             }
             _ => {}
         }
         if !self.schedule.is_due(ledger) {
             return Ok(());
         }
-        let mut hangs = self.faults.values().filter_map(|fault| Some((*fault.nodes.first()?, fault.directories_max?)));
-        hangs.try_for_each(|(node, directories_max)| self.check_hang(ledger, node, directories_max))
+        self.hangs.values().try_for_each(|(id, directories_max)| check_hang(ledger, *id, *directories_max))
     }
 }
 

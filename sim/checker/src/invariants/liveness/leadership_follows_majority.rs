@@ -11,9 +11,9 @@
 //! deadline is at least twice `controller.quorum.election.timeout.ms`, and has some slack. Elections need no cause
 //! while a controller is catching up. A leader that has lost its majority need not resign until it has a successor.
 
-use super::{Schedule, overdue};
+use super::Schedule;
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
 use collections::SortedMap;
 use metadata::config::broker_keys;
@@ -25,7 +25,6 @@ use std::time::Duration;
 pub const INVARIANT: Invariant = Invariant {
     name: "leadership_follows_majority",
     description: "a term has one leader, which keeps its undisturbed voters and resigns once it is replaced",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<LeadershipFollowsMajority>(&[
         EventKind::Controller,
         EventKind::Simulator,
@@ -54,9 +53,7 @@ impl LeadershipFollowsMajority {
         event: &ControllerEvent,
         timeout: Duration,
     ) -> Option<String> {
-        let changed_at = self.changed_at;
-        let calm =
-            |nodes: &[BrokerId]| overdue(ledger, ledger.health.undisturbed_since(nodes).max(changed_at), timeout);
+        let calm = ledger.undisturbed(self.changed_at);
         match event {
             ControllerEvent::Activated { term, .. } => {
                 self.active.insert(node, *term);
@@ -69,12 +66,12 @@ impl LeadershipFollowsMajority {
             ControllerEvent::Resigned { term, reason } => {
                 let is_stopping = *reason == ResignationReason::Stopping;
                 self.active.remove(&node);
-                let calm = calm(&Vec::from_iter(ledger.health.voters.iter().copied())).filter(|_| !is_stopping)?;
+                let calm = calm.on_voters().exceeds(timeout).filter(|_| !is_stopping)?;
                 Some(format!("controller {node} resigns in term {term}, although the voters have run {calm}"))
             }
             ControllerEvent::LeaderTimedOut { term } => {
                 let (leader, _) = self.active.iter().find(|(_, active)| *active == term)?;
-                let calm = calm(&[*leader, node])?;
+                let calm = calm.on(&[*leader, node]).exceeds(timeout)?;
                 Some(format!(
                     "voter {node} does not hear from leader {leader} of term {term}, although both have run {calm}"
                 ))
@@ -86,7 +83,7 @@ impl LeadershipFollowsMajority {
     fn deposed_leader(&self, ledger: &Ledger, timeout: Duration) -> Option<String> {
         self.active.iter().find_map(|(node, term)| {
             let (later, (successor, since)) = self.leaders.range(term + 1..).next()?;
-            let late = overdue(ledger, ledger.health.running_since(*node).max(*since), timeout)?;
+            let late = ledger.undisturbed(*since).on_node(*node).exceeds(timeout)?;
             Some(format!("controller {node} has led term {term} beside {successor} of term {later} {late}"))
         })
     }
@@ -95,8 +92,8 @@ impl LeadershipFollowsMajority {
 impl Check for LeadershipFollowsMajority {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let timeout = *self.timeout.get_or_insert_with(|| {
-            let election = ledger.health.timeout(broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS);
-            ledger.health.timeout(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS).max(2 * election)
+            let election = ledger.longest_timeout(broker_keys::CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS);
+            ledger.longest_timeout(broker_keys::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS).max(2 * election)
         });
         if !ledger.quorum.catching_up.is_empty() {
             self.changed_at = ledger.now;

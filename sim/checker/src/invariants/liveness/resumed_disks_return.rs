@@ -6,7 +6,7 @@
 //! adds `broker.session.timeout.ms` and some slack, in which the controller learns of the shutdown. It runs while the
 //! broker has no other fault and the controllers can commit. It starts again whenever any fault begins or ends.
 
-use super::{Schedule, overdue};
+use super::Schedule;
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::time::SimTime;
@@ -28,10 +28,6 @@ const WATCH_TIME: Duration = Duration::from_secs(5);
 #[derive(Default)]
 struct ResumedDisksReturn {
     schedule: Schedule,
-    /// The nodes of each active fault, by its id.
-    faults: SortedMap<u32, Vec<i32>>,
-    /// The time of the latest change to these.
-    changed_at: SimTime,
     /// The brokers that must restart, each with the time since which its disks answer.
     resumed: SortedMap<i32, SimTime>,
 }
@@ -39,17 +35,8 @@ struct ResumedDisksReturn {
 impl ResumedDisksReturn {
     fn observe(&mut self, event: &ClusterEvent, at: SimTime) {
         match event {
-            ClusterEvent::FaultBegan { id, kind, impairs, .. } => {
-                let nodes = impairs.hosts();
-                if kind.effects().disk.fails_operations() {
-                    self.resumed.retain(|broker, _| !nodes.contains(broker));
-                }
-                self.faults.insert(*id, nodes);
-                self.changed_at = at;
-            }
-            ClusterEvent::FaultEnded { id, .. } => {
-                self.faults.remove(id);
-                self.changed_at = at;
+            ClusterEvent::FaultBegan { kind, impairs, .. } if kind.effects().disk.fails_operations() => {
+                self.resumed.retain(|broker, _| !impairs.hosts().contains(broker));
             }
             ClusterEvent::DisksResumed { broker } => {
                 self.resumed.insert(*broker, at);
@@ -61,20 +48,18 @@ impl ResumedDisksReturn {
         }
     }
 
-    fn check_broker(&self, ledger: &Ledger, node: i32, resumed_at: SimTime) -> Verdict {
+    fn check_broker(ledger: &Ledger, node: i32, resumed_at: SimTime) -> Verdict {
         let id = BrokerId(node);
         let image = &ledger.metadata.image;
-        // The hang itself lasts until the restart.
-        let has_other_fault = self.faults.values().filter(|nodes| nodes.contains(&node)).count() > 1;
         let is_in_service = image.broker(id).is_some_and(|broker| !broker.fenced && !broker.controlled_shutdown);
-        if has_other_fault || !is_in_service {
+        if !is_in_service {
             return Ok(());
         }
 
-        let turns = ledger.health.timeout(broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS) * image.brokers().count() as u32;
-        let timeout = WATCH_TIME + turns + ledger.health.timeout(broker_keys::BROKER_SESSION_TIMEOUT_MS);
-        let since = resumed_at.max(self.changed_at).max(ledger.availability().deciding_since(&[], id));
-        match overdue(ledger, since, timeout) {
+        let turns = ledger.longest_timeout(broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS) * image.brokers().count() as u32;
+        let timeout = WATCH_TIME + turns + ledger.longest_timeout(broker_keys::BROKER_SESSION_TIMEOUT_MS);
+        // The hang itself lasts until the restart.
+        match ledger.undisturbed(resumed_at).with_one_fault_on(id).with_quorum(&[], id).exceeds(timeout) {
             Some(late) => fail!(Node(id), "broker {id} does not restart, although its disks have answered {late}"),
             None => Ok(()),
         }
@@ -88,7 +73,7 @@ impl Check for ResumedDisksReturn {
         }
         if self.schedule.is_due(ledger) {
             for (node, resumed_at) in self.resumed.iter() {
-                self.check_broker(ledger, *node, *resumed_at)?;
+                Self::check_broker(ledger, *node, *resumed_at)?;
             }
         }
         Ok(())

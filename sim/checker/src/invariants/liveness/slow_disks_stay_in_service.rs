@@ -39,8 +39,6 @@ const CATCH_UP_DELAYS: u32 = 20;
 
 #[derive(Default)]
 struct SlowDisksStayInService {
-    /// The ids of the active faults.
-    active: SortedSet<u32>,
     /// The nodes that have had a fault.
     impaired: SortedSet<i32>,
     /// When the first fault began, and when the last one ended.
@@ -83,7 +81,7 @@ impl SlowDisksStayInService {
         let Some(((_, _, before), began_at)) = ledger.metadata.new_record.as_ref().zip(self.began_at) else {
             return Ok(());
         };
-        let hung_for = if self.active.is_empty() { self.ended_at } else { ledger.now } - began_at;
+        let hung_for = if ledger.faults.is_any_active() { ledger.now } else { self.ended_at } - began_at;
         // The broker's clock may be fast.
         if hung_for + hung_for / 4 >= shortest(ledger, broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS) {
             return Ok(());
@@ -104,19 +102,16 @@ impl SlowDisksStayInService {
 impl Check for SlowDisksStayInService {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
-            AnyEvent::Simulator(ClusterEvent::FaultBegan { id, impairs, .. }) => {
-                self.active.insert(*id);
+            AnyEvent::Simulator(ClusterEvent::FaultBegan { impairs, .. }) => {
                 self.impaired.extend(impairs.hosts());
                 self.began_at.get_or_insert(observed.at);
             }
-            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) if self.active.remove(id) => {
-                self.ended_at = observed.at;
-            }
+            AnyEvent::Simulator(ClusterEvent::FaultEnded { .. }) => self.ended_at = observed.at,
             _ => {}
         }
         let only_fault = ledger.faults.counts.keys().next().filter(|_| ledger.faults.counts.len() == 1);
         match only_fault.map(|kind| kind.effects().disk) {
-            Some(DiskEffect::Throttled) if !self.active.is_empty() => check_throttled(ledger, observed),
+            Some(DiskEffect::Throttled) if ledger.faults.is_any_active() => check_throttled(ledger, observed),
             Some(DiskEffect::DirectoryHung) => self.check_hung(ledger),
             _ => Ok(()),
         }

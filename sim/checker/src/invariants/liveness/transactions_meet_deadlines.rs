@@ -10,9 +10,9 @@
 //! All ids are excused once `__transaction_state` has a batch whose contents the checker does not know, after a failed
 //! write. Each deadline has a few seconds of slack, and starts again after a fault on a node that it needs.
 
-use super::{Schedule, overdue};
+use super::Schedule;
 use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Exemption;
+use crate::ledger::{Guarantee, Slack};
 use crate::time::SimTime;
 use collections::SortedMap;
 use metadata::image::Image;
@@ -34,6 +34,7 @@ struct Phase {
 pub const INVARIANT: Invariant = Invariant {
     name: "transactions_meet_deadlines",
     description: "an abandoned transaction is aborted within its timeout, and a decided one is complete soon",
+    needs: &[Guarantee::KnownWrites, Guarantee::TransactionState],
     ..Invariant::stateful::<TransactionsMeetDeadlines>(&[EventKind::Replica, EventKind::Exchange])
 };
 
@@ -66,9 +67,8 @@ impl Phase {
                 marked_at == SimTime::NEVER && is_overdue_behind_read_only_replica(ledger, tp, since),
                 "an overdue transaction waits for a read-only member of the ISR"
             );
-            since = since
-                .max(ledger.availability().committing_since(tp).min(marked_at))
-                .max(ledger.health.undisturbed_since(&parties));
+            since = since.max(ledger.availability().committing_since(tp).min(marked_at));
+            since = ledger.undisturbed(since).on(&parties).since;
         }
         Some(since)
     }
@@ -88,15 +88,13 @@ fn is_overdue_behind_read_only_replica(ledger: &Ledger, tp: TopicPartition, sinc
         return false;
     }
 
-    let writable_since = ledger.availability().writable_since(tp);
-    let undisturbed_since = ledger.health.undisturbed_since(&state.isr);
-    overdue(ledger, since.max(writable_since).max(undisturbed_since), Duration::ZERO).is_some()
+    ledger.undisturbed(since).with_writes(tp).on(&state.isr).exceeds(Duration::ZERO).is_some()
 }
 
 /// Returns whether a broker has known the current leaders of these partitions for as long as a deadline's slack.
 fn has_known_leaders(ledger: &Ledger, broker: BrokerId, partitions: [TopicPartition; 2]) -> bool {
     let epochs = |image: &Image| partitions.map(|tp| image.partition(tp).map(|state| state.leader_epoch));
-    ledger.availability().image_when(broker, ledger.now.saturating_sub(ledger.health.slack())).map(epochs)
+    ledger.availability().image_when(broker, ledger.now.saturating_sub(ledger.slack(Slack::Replication))).map(epochs)
         == Some(epochs(&ledger.metadata.image))
 }
 
@@ -111,19 +109,17 @@ impl TransactionsMeetDeadlines {
                 _ if !ledger.transactions.is_in_committed_state(id) => None,
                 TransactionState::Ongoing => {
                     let timeout = Duration::from_millis(stored.timeout_ms.unsigned_abs().into());
-                    overdue(ledger, phase.began_at.max(ledger.availability().committing_since(log)), timeout)
+                    ledger.undisturbed(phase.began_at).with_commits(log).exceeds(timeout)
                 }
                 _ => phase
                     .completable_since(ledger, log, stored)
-                    .and_then(|since| overdue(ledger, since, Duration::ZERO)),
+                    .and_then(|since| ledger.undisturbed(since).exceeds(Duration::ZERO)),
             };
-            let is_excused = || {
-                ledger.transactions.is_incomplete && ledger.exemptions.grant(Exemption::UnreportedWrite)
-                    || ledger.exemption_rules().has_id_lost_state(id)
-                        && ledger.exemptions.grant(Exemption::LostTransactionState)
-            };
-            if let Some(late) = late.filter(|_| !is_excused()) {
-                return fail!(transaction(id), "the transaction of {id} has stayed {} {late}", stored.state);
+            if let Some(late) = late {
+                INVARIANT.judge(
+                    ledger,
+                    fail!(transaction(id), "the transaction of {id} has stayed {} {late}", stored.state),
+                )?;
             }
         }
         Ok(())

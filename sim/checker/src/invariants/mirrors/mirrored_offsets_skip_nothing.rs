@@ -4,7 +4,8 @@
 //! A consumer that has moved commits what it has read in the mirror. `moved_groups_stay_ahead` is about those commits.
 
 use crate::event::{MIRROR_PREFIX, MOVED_METADATA};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::SortedMap;
 use groups::{
@@ -17,8 +18,7 @@ use protocol::ids::{Offset, PartitionIndex};
 pub const INVARIANT: Invariant = Invariant {
     name: "mirrored_offsets_skip_nothing",
     description: "a copied group's offset is beyond neither its offset in the source nor the end of the mirror",
-    exempts: ExemptionScope::Nothing,
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory],
     ..Invariant::stateful::<MirroredOffsetsSkipNothing>(&[EventKind::Replica])
 };
 

@@ -11,6 +11,7 @@
 use super::retention::RetentionHistory;
 use crate::event::{MIRROR_PREFIX, MirrorClaim, MirrorEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee};
 use crate::time::SimTime;
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
@@ -21,7 +22,7 @@ use std::time::Duration;
 pub const INVARIANT: Invariant = Invariant {
     name: "mirrors_end_for_a_reason",
     description: "a mirror is complete when it is promoted, and a copier stops only for a true reason",
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory],
     ..Invariant::stateful::<MirrorsEndForAReason>(&[EventKind::Client, EventKind::Replica, EventKind::Log])
 };
 
@@ -65,6 +66,7 @@ impl MirrorsEndForAReason {
         let target = |partition| TopicPartition { topic_id: topic.id, partition };
         let source = |partition| mirror.source_of(target(partition));
 
+        let has_loss = |partition| ledger.has_lost(&Entity::Partition(source(partition)), Guarantee::WholePartition);
         match event.claim {
             MirrorClaim::Complete => {
                 let began_at = ledger.now.saturating_sub(event.took);
@@ -72,10 +74,10 @@ impl MirrorsEndForAReason {
                     self.has_all(ledger, source(index), target(index), began_at + VOUCHED_TIME)
                         && self.has_paused(source(index), began_at, ledger.now)
                 });
-                mirror.is_promoted && (is_complete || ledger.health.all_undisturbed_since() > began_at)
+                mirror.is_promoted && (is_complete || ledger.undisturbed(began_at).everywhere().since > began_at)
             }
             MirrorClaim::SourceDeleted => ledger.metadata.image.topic(mirror.origin.topic_id).is_none(),
-            MirrorClaim::Diverged(index) => ledger.losses.has_loss(source(index)),
+            MirrorClaim::Diverged(index) => has_loss(index),
             MirrorClaim::Overtaken(index) => {
                 let own = RetentionHistory::of(ledger, topic.id);
                 let of_source = RetentionHistory::of(ledger, mirror.origin.topic_id);
@@ -88,7 +90,7 @@ impl MirrorsEndForAReason {
                     ..ledger.committed.true_high_watermark(source(index)).0;
                 let history = ledger.compaction.history(source(index));
                 history.is_some_and(|history| uncopied.map(Offset).any(|offset| history.is_record_removed(offset)))
-                    || ledger.losses.has_loss(source(index))
+                    || has_loss(index)
             }
             MirrorClaim::Failed(_) => is_impaired(ledger) || needs_unrepairable_partition(ledger, &event.topic),
         }
@@ -116,7 +118,8 @@ impl MirrorsEndForAReason {
 
 fn is_impaired(ledger: &Ledger) -> bool {
     let mut partitions = ledger.metadata.image.partitions();
-    ledger.losses.has_any_loss() || partitions.any(|(_, state)| state.isr.len() < state.replicas.len())
+    ledger.has_lost(&Entity::Cluster, Guarantee::AllPartitions)
+        || partitions.any(|(_, state)| state.isr.len() < state.replicas.len())
 }
 
 /// Besides its two topics, a copier needs the offsets of groups, and the coordinators that end the source's transactions.

@@ -2,7 +2,8 @@
 //! would stand for two records.
 
 use super::MirrorWrite;
-use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 
@@ -10,8 +11,7 @@ use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "mirrors_have_one_writer",
     description: "no producer appends to a mirror before its promotion, and no copier after a producer",
-    exempts: ExemptionScope::Nothing,
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory],
     ..Invariant::stateful::<MirrorsHaveOneWriter>(&[EventKind::Log])
 };
 

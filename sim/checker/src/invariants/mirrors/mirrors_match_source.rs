@@ -17,7 +17,7 @@
 
 use super::{MirrorWrite, retention::RetentionHistory};
 use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Batch, Batches, Visibility, WrittenRecord};
+use crate::ledger::{Batch, Batches, Entity, Guarantee, Visibility, WrittenRecord};
 use crate::time::whole_millis;
 use collections::{SortedMap, SortedSet};
 use metadata::config::topic_keys;
@@ -28,7 +28,7 @@ use storage::event::BatchKind;
 pub const INVARIANT: Invariant = Invariant {
     name: "mirrors_match_source",
     description: "a mirror has the committed records of its source at their offsets, and no others",
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory, Guarantee::LaterRecords],
     ..Invariant::stateful::<MirrorsMatchSource>(&[EventKind::Log, EventKind::Replica])
 };
 
@@ -117,7 +117,7 @@ impl Comparison<'_> {
         }
 
         match self.check_records(has_true_timestamps) {
-            Err(_) if self.ledger.exemption_rules().covers_offsets_from(self.source, batch.base_offset) => Ok(()),
+            Err(_) if INVARIANT.is_excused(self.ledger, &Entity::offset(self.source, batch.base_offset)) => Ok(()),
             verdict => verdict,
         }
     }
@@ -185,7 +185,9 @@ impl Comparison<'_> {
         let key = topic_keys::DELETE_RETENTION_MS.in_millis();
         let lifetimes = SortedSet::from_iter(ledger.configs().all_topic_values(source.topic_id, key));
         let policies = ledger.configs().all_topic_values(source.topic_id, topic_keys::CLEANUP_POLICY);
-        let is_steady = lifetimes.len() <= 1 && SortedSet::from_iter(policies).len() <= 1 && ledger.clocks.are_exact();
+        let is_steady = lifetimes.len() <= 1
+            && SortedSet::from_iter(policies).len() <= 1
+            && !ledger.has_lost(&Entity::Partition(source), Guarantee::TrueClocks);
         if !is_steady || tombstone.timestamp < write.topic.origin.created_at {
             return false;
         }

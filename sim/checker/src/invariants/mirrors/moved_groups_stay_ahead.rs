@@ -7,6 +7,7 @@
 
 use crate::event::{MIRROR_PREFIX, MOVED_GROUP, MOVED_METADATA};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
@@ -17,7 +18,7 @@ use protocol::ids::{Offset, PartitionIndex};
 pub const INVARIANT: Invariant = Invariant {
     name: "moved_groups_stay_ahead",
     description: "a copier does not lower the offset that a group's consumer has committed in a mirror",
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory, Guarantee::AllPartitions],
     ..Invariant::stateful::<MovedGroupsStayAhead>(&[EventKind::Replica])
 };
 
@@ -56,7 +57,7 @@ impl MovedGroupsStayAhead {
         }
 
         let Some(GroupMove { began_at, lowest }) = self.moves.get(&key) else { return Ok(()) };
-        if offset >= *lowest || ledger.health.all_undisturbed_since() > *began_at || ledger.losses.has_any_loss() {
+        if offset >= *lowest || ledger.undisturbed(*began_at).everywhere().since > *began_at {
             return Ok(());
         }
         fail!(group(group), "{topic}-{partition}: a copier takes group {group} back from offset {lowest} to {offset}")

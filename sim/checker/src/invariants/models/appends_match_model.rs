@@ -29,7 +29,7 @@ use super::ReferenceModel;
 use crate::{
     event::Inspection,
     invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
-    ledger::{Batch, ServedRequest},
+    ledger::{Batch, Guarantee, ServedRequest},
 };
 use broker_events::ReplicaEvent;
 use protocol::{
@@ -45,7 +45,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "appends_match_model",
     description: "a leader appends, deduplicates or rejects each batch and marker as its log and its topic's configs require",
     // The ledger does not know the configs of a broker whose metadata was rolled back.
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory],
     ..Invariant::model::<AppendModel>(&[EventKind::Handler, EventKind::Log, EventKind::Replica, EventKind::Files])
 };
 
@@ -187,7 +187,7 @@ impl AppendModel {
 }
 
 fn wall_clock(ledger: &Ledger, broker: BrokerId) -> WallMillis {
-    WallMillis(ledger.setup.start_date_ms + ledger.clocks.wall_ms(broker, ledger.now))
+    WallMillis(ledger.wall_ms(broker))
 }
 
 /// Returns the largest timestamp with which a leader wrote a batch.

@@ -15,8 +15,8 @@
 use super::{ReferenceModel, envelopes};
 use crate::{
     event::RequestId,
-    invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
-    ledger::ServedRequest,
+    invariants::{EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Guarantee, ServedRequest},
 };
 use collections::{SortedMap, SortedSet};
 use metadata::{
@@ -39,9 +39,8 @@ use protocol::{
 pub const INVARIANT: Invariant = Invariant {
     name: "configs_match_request",
     description: "the configs of a topic change exactly as requested, and only an invalid change is refused",
-    exempts: ExemptionScope::Nothing,
     // A restore takes back configs without a record.
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory],
     ..Invariant::model::<ConfigModel>(&[EventKind::Handler, EventKind::Controller])
 };
 

@@ -14,7 +14,7 @@
 
 use super::ReferenceModel;
 use crate::{
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::{ServedLog, ServedRequest},
 };
 use collections::SortedMap;
@@ -32,7 +32,6 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "deletions_match_request",
     description: "DeleteRecords deletes exactly the requested records, and succeeds only once all live replicas have",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::model::<RecordDeletions>(&[EventKind::Handler, EventKind::Log])
 };
 

@@ -20,7 +20,7 @@ mod tests;
 mod topics;
 
 use super::ReferenceModel;
-use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, Verdict};
+use crate::invariants::{EventKind, Invariant, Ledger, Verdict};
 use crate::ledger::ServedRequest;
 use metadata::image::{BrokerImage, Image};
 use protocol::{
@@ -42,7 +42,6 @@ use std::fmt::Debug;
 pub const INVARIANT: Invariant = Invariant {
     name: "descriptions_match_metadata",
     description: "a broker describes brokers, topics, coordinators and configs as its metadata has them",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::model::<DescriptionsMatchMetadata>(&[EventKind::Handler])
 };
 

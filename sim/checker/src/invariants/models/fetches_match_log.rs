@@ -22,7 +22,7 @@ use super::{
     replica_errors::{UNAVAILABLE, must_be_available},
 };
 use crate::{
-    invariants::{AnyEvent, EventKind, ExemptionScope, Failure, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::{ServedLog, ServedRequest},
 };
 use answers::{FetchAnswer, FetchOutcome, Fetcher};
@@ -43,7 +43,6 @@ pub const INVARIANT: Invariant = Invariant {
     name: "fetches_match_log",
     description: "a fetch returns the batches and the offsets of the replica's log, or the error that its position \
                   deserves, and a leader acts on the fetches of its followers",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::model::<Fetches>(&[EventKind::Handler, EventKind::Replica, EventKind::Fetch, EventKind::Log])
 };
 

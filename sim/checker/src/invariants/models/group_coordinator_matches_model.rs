@@ -37,7 +37,7 @@ mod timers;
 use super::ReferenceModel;
 use crate::event::{ClusterEvent, RequestId};
 use crate::invariants::{AnyEvent, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{BatchContents, Exemption, ServedRequest};
+use crate::ledger::{BatchContents, Entity, Exemption, Guarantee, ServedRequest};
 use crate::time::SimTime;
 use answers::OwedAnswer;
 use broker_events::{DirectoryAction, GroupOperationEvent, OffsetsAction, ReplicaEvent};
@@ -66,6 +66,7 @@ use std::{fmt::Debug, sync::Arc};
 pub const INVARIANT: Invariant = Invariant {
     name: "group_coordinator_matches_model",
     description: "a group coordinator decides, writes and returns what follows from its log, its requests and its clock",
+    exceptions: &[Exemption::SupersededReplica, Exemption::LossInPartition, Exemption::UnreportedWrite],
     ..Invariant::model::<GroupCoordinators>(&[
         EventKind::Handler,
         EventKind::GroupOperation,
@@ -343,7 +344,9 @@ fn named_groups(served: &ServedRequest) -> Option<Vec<&wire::GroupId>> {
 impl Shard {
     fn load(ledger: &Ledger, observed: &ObservedEvent<'_>, tp: TopicPartition, leader_epoch: LeaderEpoch) -> Self {
         // Compaction may have removed a record in favour of one that was then lost.
-        let exemption = ledger.losses.is_superseded(observed.broker, tp).then_some(Exemption::SupersededReplica);
+        let exemption = ledger
+            .has_lost(&Entity::Replica(observed.broker, tp), Guarantee::ReplicaHistory)
+            .then_some(Exemption::SupersededReplica);
         let removed = ledger.contents().group_records_with_lost_successor(observed.broker, tp, Offset(i64::MAX));
         let incomplete_groups = removed.iter().map(|record| record.group().clone()).collect();
         let mut shard = Self {
@@ -563,7 +566,7 @@ impl Coordinator {
 
         let (what, poll) = violation.expect("a request has a poll");
         let exemption = polls.iter().find_map(|poll| poll.exemption);
-        if exemption.is_some_and(|exemption| ledger.exemptions.grant(exemption)) {
+        if exemption.is_some_and(|exemption| INVARIANT.grants(ledger, exemption)) {
             return Ok(());
         }
         Err(format!("{what}; {group_id} is {}", describe_group(&poll.before, &poll.classic)))
@@ -597,7 +600,7 @@ impl Coordinator {
         }
 
         let Err(what) = owed.check(ledger, served, error) else { return Ok(()) };
-        if owed.exemption.is_some_and(|exemption| ledger.exemptions.grant(exemption)) {
+        if owed.exemption.is_some_and(|exemption| INVARIANT.grants(ledger, exemption)) {
             return Ok(());
         }
         let poll = self.start_poll(id);
@@ -686,7 +689,7 @@ impl ReferenceModel for GroupCoordinators {
 
         let shard = coordinator.shards.get(&tp);
         let exemption = records.iter().find_map(|record| shard?.exemption_for(record.group()));
-        if verdict.is_err() && exemption.is_some_and(|exemption| ledger.exemptions.grant(exemption)) {
+        if verdict.is_err() && exemption.is_some_and(|exemption| INVARIANT.grants(ledger, exemption)) {
             return Ok(());
         }
         verdict

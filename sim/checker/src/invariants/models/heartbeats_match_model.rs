@@ -19,8 +19,8 @@
 use super::{ReferenceModel, envelopes};
 use crate::{
     event::RequestId,
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
-    ledger::ServedRequest,
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Guarantee, ServedRequest},
     time::SimTime,
 };
 use collections::SortedMap;
@@ -41,9 +41,8 @@ use std::ops::Range;
 pub const INVARIANT: Invariant = Invariant {
     name: "heartbeats_match_model",
     description: "a broker is unfenced, fenced or free to shut down exactly when its heartbeats call for that",
-    exempts: ExemptionScope::Nothing,
     // A restore takes back registrations without a record.
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory],
     ..Invariant::model::<HeartbeatModel>(&[EventKind::Handler, EventKind::Controller])
 };
 
@@ -154,7 +153,7 @@ impl HeartbeatModel {
     /// Returns the offsets that a controller knew before a request arrived. It forgets them when it becomes active, or has
     /// been paused.
     fn surely_known(&self, ledger: &Ledger, served: &ServedRequest) -> SortedMap<Session, MetadataOffset> {
-        let is_active = ledger.health.active_controller.is_some_and(|(active, _)| active == served.node);
+        let is_active = ledger.availability().active_controller() == Some(served.node);
         let since = if is_active { ledger.availability().deciding_since(&[], BrokerId::NONE) } else { SimTime::NEVER };
         let known =
             self.accepted.iter().filter(|(_, (_, times))| since < times.start && times.end < served.received_at);

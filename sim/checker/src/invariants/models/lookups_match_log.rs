@@ -26,7 +26,7 @@ use super::{
     replica_errors::{UNAVAILABLE, must_be_available},
 };
 use crate::{
-    invariants::{EventKind, ExemptionScope, Invariant, Ledger, Verdict},
+    invariants::{EventKind, Invariant, Ledger, Verdict},
     ledger::{ServedLog, ServedRequest},
 };
 use collections::SortedMap;
@@ -43,7 +43,6 @@ use timestamps::{RecordSearch, SearchTarget};
 pub const INVARIANT: Invariant = Invariant {
     name: "lookups_match_log",
     description: "ListOffsets and OffsetForLeaderEpoch return the offset, timestamp and leader epoch that the log has",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::model::<OffsetLookups>(&[EventKind::Handler])
 };
 

@@ -24,7 +24,7 @@ mod transition;
 use super::ReferenceModel;
 use crate::{
     event::{ClusterEvent, RequestId},
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::ServedRequest,
 };
 use collections::SortedMap;
@@ -41,7 +41,6 @@ use transition::{PartitionView, describe, is_same};
 pub const INVARIANT: Invariant = Invariant {
     name: "partitions_match_model",
     description: "the controller gives each partition the leader, ISR, ELR and replicas that requests and failures call for",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::model::<PartitionModel>(&[EventKind::Handler, EventKind::Controller, EventKind::Simulator])
 };
 

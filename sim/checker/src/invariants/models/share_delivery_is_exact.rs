@@ -33,8 +33,8 @@ mod window;
 use super::ReferenceModel;
 use crate::{
     event::{ClusterEvent, Inspection, RequestId},
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
-    ledger::ServedRequest,
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Guarantee, ServedRequest},
 };
 use broker_events::{ChangeCause, DeliveryAction, ReplicaEvent, ShareEvent};
 use collections::{SortedMap, SortedSet};
@@ -53,7 +53,7 @@ use window::Window;
 pub const INVARIANT: Invariant = Invariant {
     name: "share_delivery_is_exact",
     description: "a leader lends, locks and finishes exactly the records that requests, log and time call for",
-    exempts: ExemptionScope::Nothing,
+    needs: &[Guarantee::Records],
     ..Invariant::model::<ShareDelivery>(&[
         EventKind::Handler,
         EventKind::Share,

@@ -21,7 +21,7 @@ mod tests;
 use super::ReferenceModel;
 use crate::{
     invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
-    ledger::{Exemption, ServedRequest},
+    ledger::{Entity, Exemption, Guarantee, ServedRequest},
 };
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
@@ -46,6 +46,8 @@ use stored::{ShareCoordinators, StoredState};
 pub const INVARIANT: Invariant = Invariant {
     name: "share_offsets_are_exact",
     description: "a share partition starts, is stored and is described as its operator, config and leaders ask",
+    needs: &[Guarantee::Records],
+    exceptions: &[Exemption::LostGroupState, Exemption::UnreportedWrite],
     ..Invariant::model::<ShareOffsets>(&[EventKind::Handler, EventKind::Share, EventKind::Replica])
 };
 
@@ -84,11 +86,13 @@ fn groups_of(request: &ServedRequest) -> Vec<&str> {
 /// Drops a violation if the coordinator's log of the group differs from the ledger's: compaction may have acted on
 /// records that were lost later.
 fn unless_lost(ledger: &Ledger, group: &str, verdict: Result<(), String>) -> Verdict {
-    if verdict.is_err() && ledger.exemption_rules().has_group_lost_state(group) {
-        ledger.exemptions.grant(Exemption::LostGroupState);
+    let Err(what) = verdict else { return Ok(()) };
+    if ledger.has_lost(&Entity::group(group), Guarantee::GroupState)
+        && INVARIANT.grants(ledger, Exemption::LostGroupState)
+    {
         return Ok(());
     }
-    verdict.map_err(|what| failure!(group(group), "for {group} {what}"))
+    fail!(group(group), "for {group} {what}")
 }
 
 impl ReferenceModel for ShareOffsets {
@@ -145,7 +149,7 @@ impl ReferenceModel for ShareOffsets {
     fn judge(&mut self, ledger: &Ledger, request: &ServedRequest, seen: Observations) -> Verdict {
         for (group, states) in &seen.groups {
             if states.iter().any(|state| state.is_incomplete) {
-                ledger.exemptions.grant(Exemption::UnreportedWrite);
+                INVARIANT.grants(ledger, Exemption::UnreportedWrite);
                 continue;
             }
             let answer = GroupAnswer { ledger, request, seen: &seen, shares: &self.shares, group, states };
@@ -242,7 +246,11 @@ impl GroupAnswer<'_> {
         let DescribedPartition { start_offset, lag, .. } = *described;
         let highest = self.ledger.committed.get(tp).map_or(Offset::ZERO, |log| log.highest_high_watermark);
         // An unclean election lowers the high watermark between two polls.
-        let lowest = self.seen.high_watermarks.get(&tp).filter(|_| !self.ledger.losses.has_loss(tp));
+        let lowest = self
+            .seen
+            .high_watermarks
+            .get(&tp)
+            .filter(|_| !self.ledger.has_lost(&Entity::Partition(tp), Guarantee::WholePartition));
         let lowest = lowest.copied().unwrap_or(Offset::ZERO);
 
         let mut candidates = self.stored(tp);

@@ -31,7 +31,7 @@ mod tests;
 
 use super::ReferenceModel;
 use crate::{
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::ServedRequest,
 };
 use broker_events::TransactionEvent;
@@ -54,7 +54,6 @@ pub const INVARIANT: Invariant = Invariant {
     name: "transaction_coordinator_matches_model",
     description: "a transaction coordinator writes the record and gives the response that each request or timer calls \
                   for",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::model::<CoordinatorModel>(&[EventKind::Handler, EventKind::Replica, EventKind::Simulator])
 };
 

@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     event::RequestId,
-    invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::ServedRequest,
     time::SimTime,
 };
@@ -52,7 +52,6 @@ use protocol::{
 pub const INVARIANT: Invariant = Invariant {
     name: "voters_match_model",
     description: "the voters change exactly as requested, and each response about them follows from the Raft log",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::model::<VoterModel>(&[EventKind::Handler, EventKind::Controller])
 };
 
@@ -105,7 +104,7 @@ impl MemberChange {
         }
         let (Self::Add(..) | Self::Remove(..), Ok(next)) = (self, self.apply(members)) else { return false };
         let needed: Vec<BrokerId> = next.voters.into_keys().chain([leader]).collect();
-        ledger.health.undisturbed_since(&needed) > SimTime::START
+        ledger.undisturbed(SimTime::START).on(&needed).since > SimTime::START
     }
 }
 

@@ -21,8 +21,8 @@ mod coordinators;
 mod logs;
 
 use super::config_span;
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict, liveness::overdue};
-use crate::ledger::Replica;
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee, Replica};
 use crate::time::{SECOND, SimTime};
 use collections::SortedMap;
 use metadata::config::broker_keys;
@@ -79,7 +79,7 @@ impl Check for BackgroundWorkIsDone {
         for (work @ ((broker, tp), what, _), since, timeout) in due {
             let listed_at = before.get(&work).copied().unwrap_or(ledger.now);
             self.listed_at.insert(work, listed_at);
-            if let Some(late) = overdue(ledger, since.max(listed_at), timeout) {
+            if let Some(late) = ledger.undisturbed(since).after(listed_at).exceeds(timeout) {
                 return fail!(Replica(broker, tp), "{tp}: broker {broker} has not {what} {late}");
             }
         }
@@ -125,23 +125,20 @@ fn list_replication(ledger: &Ledger, tp: TopicPartition, state: &PartitionImage,
         };
         if ledger.setup.has_heavy_load
             || [leader, id].iter().any(|broker| ledger.health.has_corrupt_files(*broker))
-            || ledger.guarantees.is_exposed(tp)
+            || ledger.has_lost(&Entity::Partition(tp), Guarantee::Tolerance)
             || !ledger.metadata.image.is_active(id)
         {
             continue;
         }
-        let since = ledger
-            .availability()
-            .leading_since(leader, tp)
-            .max(ledger.availability().intact_since(id, tp))
-            .max(ledger.availability().deciding_since(&[leader, id], BrokerId(-1)));
+        let intact = ledger.undisturbed(ledger.availability().intact_since(id, tp));
+        let since = intact.with_leader(leader, tp).with_quorum(&[leader, id], BrokerId::NONE).since;
         due.push((((id, tp), what, position.0), since, SECOND + reconnection_time(ledger)));
     }
 }
 
 /// Returns how long a broker may wait on a connection that an earlier fault has left half open.
 fn reconnection_time(ledger: &Ledger) -> Duration {
-    let has_had_fault = ledger.health.all_undisturbed_since() > SimTime::START;
+    let has_had_fault = ledger.undisturbed(SimTime::START).everywhere().since > SimTime::START;
     if has_had_fault { ledger.setup.property_range(broker_keys::REPLICA_SOCKET_TIMEOUT_MS).1 } else { Duration::ZERO }
 }
 

@@ -15,7 +15,8 @@ mod coordinators;
 use super::config_span;
 use crate::event::{ClientEvent, ClusterEvent, Exchange};
 use crate::invariants::{AnyEvent, Check, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::time::{SECOND, SimTime};
+use crate::ledger::Slack;
+use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
 use collections::{SortedMap, SortedSet};
@@ -25,7 +26,6 @@ use protocol::{
     error_code::ErrorCode,
     ids::{BrokerId, TopicPartition},
 };
-use std::time::Duration;
 
 /// Detects changes of the cluster that nothing has asked for.
 pub const INVARIANT: Invariant = Invariant {
@@ -59,11 +59,6 @@ struct ChangesHaveCauses {
     suspected: SortedSet<BrokerId>,
 }
 
-/// Returns by how much the network, the disks and `buggify!` can delay one round of fetches or heartbeats.
-fn margin(ledger: &Ledger) -> Duration {
-    SECOND / 2 + 8 * ledger.health.delay_max()
-}
-
 impl ChangesHaveCauses {
     fn on_exchange(&mut self, ledger: &Ledger, exchange: &Exchange) {
         let has_error = |is: fn(ErrorCode) -> bool| exchange.answers().iter().any(|entry| is(entry.error()));
@@ -94,8 +89,9 @@ impl ChangesHaveCauses {
         if self.is_ending || ledger.metadata.is_quorum_restored() || old.unclean_leader(record).is_some() {
             return None;
         }
-        let is_healthy =
-            |id: &BrokerId| !self.suspected.contains(id) && ledger.health.undisturbed_since(&[*id]) == SimTime::START;
+        let is_healthy = |id: &BrokerId| {
+            !self.suspected.contains(id) && ledger.undisturbed(SimTime::START).on(&[*id]).since == SimTime::START
+        };
         if let Some(id) = old.isr.iter().find(|id| new.replicas.contains(id) && !new.isr.contains(id) && is_healthy(id))
         {
             return Some(failure!(Replica(*id, tp), "{tp}: the controller removes broker {id} from the ISR"));
@@ -109,29 +105,29 @@ impl ChangesHaveCauses {
     fn may_fence(&self, ledger: &Ledger, broker: BrokerId) -> bool {
         let (shortest, longest) = ledger.setup.property_range(broker_keys::BROKER_SESSION_TIMEOUT_MS.in_millis());
         // `buggify!` can triple the interval between two heartbeats.
-        let silence = 3 * ledger.setup.property_range(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS).1 + 2 * margin(ledger);
-        let since = ledger.availability().deciding_since(&[broker], BrokerId(-1));
+        let silence = 3 * ledger.setup.property_range(broker_keys::BROKER_HEARTBEAT_INTERVAL_MS).1
+            + 2 * ledger.slack(Slack::Round);
+        let undisturbed = ledger.undisturbed(SimTime::START).with_quorum(&[broker], BrokerId::NONE);
         self.is_ending
             || ledger.setup.has_heavy_load
             || silence >= config_span(shortest)
-            || since + config_span(longest) + ledger.health.slack() >= ledger.now
+            || undisturbed.exceeds(config_span(longest)).is_none()
     }
 
     /// A follower that was at the end of the log falls behind only if something has kept it from fetching again.
     fn may_shrink(&self, ledger: &Ledger, (leader, tp, follower): (BrokerId, TopicPartition, BrokerId)) -> bool {
         let (shortest, longest) = ledger.setup.property_range(broker_keys::REPLICA_LAG_TIME_MAX_MS.in_millis());
         let Some(Some(caught_up_at)) = self.caught_up.get(&(leader, tp, follower)) else { return true };
-        let silence = ledger.setup.property_range(broker_keys::REPLICA_FETCH_WAIT_MAX_MS).1 + margin(ledger);
-        let since = ledger
-            .availability()
-            .deciding_since(&[leader, follower], BrokerId(-1))
-            .max(ledger.health.metadata_changed_at);
+        let silence =
+            ledger.setup.property_range(broker_keys::REPLICA_FETCH_WAIT_MAX_MS).1 + ledger.slack(Slack::Round);
+        let undisturbed = ledger.undisturbed(SimTime::START).on(&[leader, follower]);
+        let steady = undisturbed.with_quorum(&[leader, follower], BrokerId::NONE).with_same_metadata();
         self.is_ending
             || ledger.setup.has_heavy_load
             || [leader, follower].iter().any(|id| ledger.availability().may_have_been_damaged(*id, tp))
             || silence >= config_span(shortest)
-            || since + 2 * config_span(longest) + ledger.health.slack() >= ledger.now
-            || ledger.health.undisturbed_since(&[leader, follower]) >= *caught_up_at
+            || steady.exceeds(2 * config_span(longest)).is_none()
+            || undisturbed.since >= *caught_up_at
     }
 
     /// Describes what an event changes without a cause.
@@ -161,7 +157,7 @@ impl ChangesHaveCauses {
             AnyEvent::Client(ClientEvent::Polled { from, offset, tag, .. }) => {
                 let sent =
                     ledger.sent.get(*tag).filter(|sent| !sent.safe && sent.offset.is_some_and(|at| at != *offset))?;
-                let is_retried = self.failed_at.max(ledger.health.all_undisturbed_since()) >= sent.sent_at;
+                let is_retried = ledger.undisturbed(self.failed_at).everywhere().since >= sent.sent_at;
                 return (!is_retried)
                     .then(|| failure!(offset(from.by_id(), *offset), "record {tag} is written to {from} twice"));
             }

@@ -10,8 +10,8 @@
 //! had a fault during the request, any earlier state of the metadata may explain the response.
 
 use crate::event::{Entry, Exchange};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict, liveness::overdue};
-use crate::ledger::AnswerSource;
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use crate::time::{SECOND, SimTime};
 use client::connection::RequestStage;
 use metadata::{
@@ -30,6 +30,7 @@ use protocol::{
 pub const INVARIANT: Invariant = Invariant {
     name: "operations_take_effect",
     description: "an admin request gets a response, is refused only for a reason, and is in effect if it succeeds",
+    needs: &[Guarantee::CurrentMetadata],
     ..Invariant::stateless(&[EventKind::Exchange], check)
 };
 
@@ -60,28 +61,26 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let images = || ledger.metadata.images_back_to(oldest.map_or(MetadataOffset(0), Image::offset));
         let is_always = |result| images().all(|image| agrees(image, exchange, entry) == Some(result));
         let must_change = exchange.is(&REFUSING_REPEATS) && entry.error().is_none();
-        if (is_always(false) || must_change && is_always(true))
-            && !ledger.exemption_rules().covers_answer(exchange, AnswerSource::Metadata)
-        {
-            return fail!(
+        if is_always(false) || must_change && is_always(true) {
+            let verdict = fail!(
                 answer(ledger, exchange, entry),
                 "{exchange} got {} for {entry}, which the metadata contradicts",
                 entry.error()
             );
+            INVARIANT.judge(ledger, verdict)?;
         }
     }
     check_deadline(ledger, exchange)
 }
 
 fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Verdict {
-    if *exchange.stage() == RequestStage::Sent || ledger.health.has_had_quotas || ledger.setup.has_heavy_load {
+    if *exchange.stage() == RequestStage::Sent || ledger.setup.has_heavy_load {
         return Ok(());
     }
-    let mut since = ledger.availability().deciding_since(&[], BrokerId(-1)).max(ledger.health.all_undisturbed_since());
+    let everywhere = ledger.undisturbed(SimTime::START).everywhere();
+    let mut undisturbed = everywhere.without_quotas().with_quorum(&[], BrokerId::NONE);
     // A fault may have left the request, or the one that the broker forwards, on a dead connection.
-    if ledger.health.all_undisturbed_since() > SimTime::START
-        && since + (ledger.now - exchange.sent_at) > exchange.sent_at
-    {
+    if everywhere.since > SimTime::START && undisturbed.since + (ledger.now - exchange.sent_at) > exchange.sent_at {
         return Ok(());
     }
     if exchange.is(&[api::DELETE_RECORDS]) {
@@ -89,10 +88,10 @@ fn check_deadline(ledger: &Ledger, exchange: &Exchange) -> Verdict {
         for tp in exchange.requested().iter().filter_map(|entry| entry.partition_in(&ledger.metadata.image)) {
             let is_full =
                 ledger.metadata.image.partition(tp).is_some_and(|state| state.isr.len() == state.replicas.len());
-            since = since.max(if is_full { ledger.availability().committing_since(tp) } else { ledger.now });
+            undisturbed = if is_full { undisturbed.with_commits(tp) } else { undisturbed.after(ledger.now) };
         }
     }
-    let late = overdue(ledger, since.max(exchange.sent_at), SECOND);
+    let late = undisturbed.after(exchange.sent_at).exceeds(SECOND);
     late.map_or(Ok(()), |late| fail!(Node(exchange.broker), "{exchange} has waited {late}"))
 }
 

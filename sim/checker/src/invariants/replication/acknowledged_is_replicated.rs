@@ -6,8 +6,8 @@
 //! not counted if the batch or its topic has been deleted. With another `acks`, the batch need only be in the leader's
 //! log.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Replica;
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Guarantee, Replica};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use protocol::{ids::BrokerId, wording::offset_range};
@@ -17,7 +17,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "acknowledged_is_replicated",
     description: "a batch acknowledged with acks=all is below the high watermark and on min.insync.replicas \
                   replicas",
-    exempts: ExemptionScope::Replica,
+    needs: &[Guarantee::ReplicaHistory],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

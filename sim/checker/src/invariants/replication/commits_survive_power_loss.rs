@@ -9,6 +9,7 @@
 //! machine has unsynced records for a moment, and `background_work_is_done` has the deadline of their sync.
 
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use metadata::record::{LeaderRecoveryState, Record};
@@ -18,7 +19,7 @@ use protocol::ids::{BrokerId, Offset, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "commits_survive_power_loss",
     description: "while the ISR lies on one machine, every member has synced the committed records",
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory, Guarantee::Tolerance],
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };
 
@@ -78,7 +79,6 @@ fn check_reassignment(ledger: &Ledger) -> Verdict {
         || old.leader_recovery_state == LeaderRecoveryState::Recovering
         || !ledger.machines().must_sync(&new.isr)
         || !old.isr.iter().all(|member| ledger.machines().syncs(*member))
-        || ledger.guarantees.is_exposed(tp)
     {
         return Ok(());
     }

@@ -14,7 +14,7 @@
 //! their data.
 
 use crate::event::{ClusterEvent, DiskChange};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Batch, Exemption};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -41,7 +41,7 @@ enum Loss {
 pub const INVARIANT: Invariant = Invariant {
     name: "committed_copies_survive",
     description: "no surviving copy of a committed record is destroyed",
-    exempts: ExemptionScope::Nothing,
+    exceptions: &[Exemption::QuarantinedCopy, Exemption::ExceededTolerance],
     precheck_kinds: &[EventKind::Log, EventKind::Simulator],
     ..Invariant::stateful::<CommittedCopiesSurvive>(&[
         EventKind::Log,
@@ -136,7 +136,7 @@ impl CommittedCopiesSurvive {
         let is_quarantined = self.quarantined.get(&(broker, tp)).is_some_and(|from| *from <= lost.base_offset);
         let was_out_of_reach = self.passed_over.contains(&(broker, tp))
             || self.lost_before_restore.get(&(broker, tp)).is_some_and(|batches| batches.contains(&lost));
-        if is_quarantined && was_out_of_reach && ledger.exemptions.grant(Exemption::QuarantinedCopy) {
+        if is_quarantined && was_out_of_reach && INVARIANT.grants(ledger, Exemption::QuarantinedCopy) {
             runtime::mark!(
                 !self.passed_over.contains(&(broker, tp)),
                 "a replica quarantines lost records that its backup has returned"
@@ -189,8 +189,8 @@ impl CommittedCopiesSurvive {
         let is_only_copy =
             |batch: &Batch| !ledger.nodes.ids().any(|id| id != broker && has_batch(ledger, id, tp, batch));
         match committed_batches(ledger, (broker, tp), self.deleted(ledger, tp), Offset::ZERO).find(is_only_copy) {
-            Some(_) if is_kept && ledger.exemptions.grant(Exemption::QuarantinedCopy) => Ok(()),
-            Some(_) if is_unaware && ledger.exemptions.grant(Exemption::ExceededTolerance) => Ok(()),
+            Some(_) if is_kept && INVARIANT.grants(ledger, Exemption::QuarantinedCopy) => Ok(()),
+            Some(_) if is_unaware && INVARIANT.grants(ledger, Exemption::ExceededTolerance) => Ok(()),
             Some(lost) => fail!(
                 Replica(broker, tp),
                 "{tp}: broker {broker} deletes its log with committed offset {}, which no other replica has",

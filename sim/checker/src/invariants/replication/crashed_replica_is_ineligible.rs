@@ -7,7 +7,8 @@
 //! or opened a log, or was already closing its logs.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -19,8 +20,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "crashed_replica_is_ineligible",
     description: "a broker that restarts after a crash cannot be elected until it has caught up",
-    exempts: ExemptionScope::Nothing,
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory],
     precheck_kinds: &EventKind::CHANGES,
     ..Invariant::stateful::<CrashedReplicaIsIneligible>(&[
         EventKind::Log,

@@ -9,16 +9,14 @@
 //! holds for the waits of coordinators.
 
 use crate::event::{ClusterEvent, Impairment};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Slack;
 use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::time::Duration;
 
-/// How late a response may be on a slow CPU. It is shorter than the time that the client keeps waiting,
-/// because a disconnect would also end the wait.
-const SLACK: Duration = Duration::from_millis(210);
 /// The slowest simulated clock loses one second for this many seconds that it counts.
 const SLOWEST_CLOCK: u32 = 19;
 
@@ -30,7 +28,6 @@ pub const INVARIANT: Invariant = Invariant {
     name: "delayed_produces_complete",
     description: "a produce request that waits for the ISR gets a response when its batch is committed, or by its \
                   timeout",
-    exempts: ExemptionScope::Nothing,
     precheck_kinds: &EventKind::CHANGES,
     ..Invariant::stateful::<DelayedProducesComplete>(&[EventKind::Replica, EventKind::Simulator])
 };
@@ -91,11 +88,12 @@ impl DelayedProducesComplete {
         }
     }
 
-    /// Handles the end of a pause: deadlines that passed during the pause move to now, plus `SLACK`.
-    fn resume(&mut self, fault: u32, now: SimTime) {
+    /// Handles the end of a pause: deadlines that passed during the pause move to now, plus the slack of a timer.
+    fn resume(&mut self, ledger: &Ledger, fault: u32) {
         let Some(nodes) = self.paused.remove(&fault) else { return };
         let due = |(due, broker, partition, required, number): &Wait| {
-            let earliest = if nodes.contains(&broker.0) { now + SLACK } else { SimTime::START };
+            let earliest =
+                if nodes.contains(&broker.0) { ledger.now + ledger.slack(Slack::Timer) } else { SimTime::START };
             ((*due).max(earliest), *broker, *partition, *required, *number)
         };
         self.waiting = self.waiting.iter().map(due).collect();
@@ -131,7 +129,9 @@ impl Check for DelayedProducesComplete {
         match observed.event {
             AnyEvent::Replica(ReplicaEvent::ProduceDelayed { partition, required, within_ms }) => {
                 self.serial += 1;
-                let due = observed.at + Duration::from_millis(*within_ms) * (SLOWEST_CLOCK + 1) / SLOWEST_CLOCK + SLACK;
+                let due = observed.at
+                    + Duration::from_millis(*within_ms) * (SLOWEST_CLOCK + 1) / SLOWEST_CLOCK
+                    + ledger.slack(Slack::Timer);
                 self.waiting.insert((due, broker, *partition, *required, self.serial));
             }
             AnyEvent::Replica(ReplicaEvent::ProduceDelayEnded { partition, required }) => {
@@ -145,7 +145,7 @@ impl Check for DelayedProducesComplete {
             {
                 self.paused.insert(*id, nodes.clone());
             }
-            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => self.resume(*id, observed.at),
+            AnyEvent::Simulator(ClusterEvent::FaultEnded { id, .. }) => self.resume(ledger, *id),
             AnyEvent::Simulator(ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker }) => {
                 self.forget(*broker)
             }

@@ -3,7 +3,7 @@
 //! and a leader epoch has one leader (Kafka's `PartitionChangeBuilder`).
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use metadata::record::Record;
@@ -13,7 +13,6 @@ use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "epochs_advance",
     description: "the partition epoch increases by one with each change, and the leader epoch with each new leader",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<EpochsAdvance>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
 };
 

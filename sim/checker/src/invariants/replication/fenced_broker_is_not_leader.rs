@@ -3,7 +3,7 @@
 //! the first event with a later timestamp.
 
 use crate::{
-    invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
     time::SimTime,
 };
 use collections::SortedSet;
@@ -14,7 +14,6 @@ use protocol::ids::{BrokerId, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "fenced_broker_is_not_leader",
     description: "a broker that is fenced or shutting down is neither a leader nor in an ISR",
-    exempts: ExemptionScope::Nothing,
     precheck_kinds: &EventKind::CHANGES,
     ..Invariant::stateful::<FencedBrokerIsNotLeader>(&[EventKind::Replica, EventKind::Controller])
 };

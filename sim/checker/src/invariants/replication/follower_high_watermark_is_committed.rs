@@ -4,7 +4,8 @@
 //! One unclean election can lose committed batches, and the next bring them back. A follower that slept through both
 //! rightly still has them below its high watermark, even before the new leader has committed them again.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::ReplicaEvent;
 use protocol::ids::{Offset, TopicPartition};
 
@@ -12,7 +13,7 @@ use protocol::ids::{Offset, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "follower_high_watermark_is_committed",
     description: "a follower has only committed records below its high watermark",
-    exempts: ExemptionScope::Replica,
+    needs: &[Guarantee::ReplicaHistory],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
@@ -83,7 +84,9 @@ mod tests {
         let replicate = |fixture: Fixture, offset: i64| {
             fixture.append(1, offset, 0, 9, AppendOrigin::Leader).append(2, offset, 0, 9, AppendOrigin::Follower)
         };
-        let fixture = (0..2).fold(Fixture::new(INVARIANT).cluster().inject(built), replicate);
+        // The rule must also hold for a follower that is no longer superseded, so nothing excuses it here.
+        let fixture =
+            (0..2).fold(Fixture::new(Invariant { needs: &[], ..INVARIANT }).cluster().inject(built), replicate);
         let fixture = fixture.append(3, 0, 0, 9, AppendOrigin::Follower).high_watermark(1, 0, 2, &[1, 2], &[1, 2]);
         replicate(fixture, 2).elect_uncleanly(3, 1, 1)
     }

@@ -9,8 +9,8 @@
 //!
 //! Two copies of a batch may differ in their leader epoch if a fault has changed one before it was synced.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Batch, Exemption};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Batch, Exemption, Guarantee};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -27,7 +27,8 @@ struct FollowerState {
 pub const INVARIANT: Invariant = Invariant {
     name: "follower_log_is_leader_prefix",
     description: "when a follower appends, its log is a prefix of its leader's log",
-    exempts: ExemptionScope::Replica,
+    needs: &[Guarantee::ReplicaHistory],
+    exceptions: &[Exemption::ExceededTolerance],
     ..Invariant::stateful::<FollowerLogIsLeaderPrefix>(&[EventKind::Log, EventKind::Replica])
 };
 
@@ -80,7 +81,7 @@ impl Check for FollowerLogIsLeaderPrefix {
                 for batch in local.log.between(from, to) {
                     let has_flipped_epoch = || {
                         ledger.corruption.was_changed_unsynced(*partition, batch.base_offset)
-                            && ledger.exemptions.grant(Exemption::ExceededTolerance)
+                            && INVARIANT.grants(ledger, Exemption::ExceededTolerance)
                     };
                     let same = |held: &Batch| {
                         held.crc == batch.crc && (held.leader_epoch == batch.leader_epoch || has_flipped_epoch())

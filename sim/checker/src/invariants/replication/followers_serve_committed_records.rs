@@ -6,8 +6,8 @@
 //! After a loss, a follower may serve the lost records until it learns of the loss, like a deposed leader. The leader
 //! epoch of an unclean election is such a notice.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Exemption;
+use crate::invariants::{AnyEvent, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee};
 use broker_events::ReplicaEvent;
 use protocol::wording::offset_range;
 
@@ -15,6 +15,7 @@ use protocol::wording::offset_range;
 pub const INVARIANT: Invariant = Invariant {
     name: "followers_serve_committed_records",
     description: "no follower serves an uncommitted record",
+    needs: &[Guarantee::ReplicaHistory],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
@@ -35,17 +36,14 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     };
     let state = ledger.metadata.image.partition(partition).filter(|state| state.leader_epoch == leader_epoch);
     let knows_of_loss = state.is_some_and(|state| state.unclean_epoch == Some(leader_epoch));
-    if ledger.losses.is_superseded(broker, partition)
-        && !knows_of_loss
-        && ledger.exemptions.grant(Exemption::SupersededReplica)
-    {
-        return Ok(());
-    }
-    fail!(
-        Replica(broker, partition),
-        "{partition}: follower {broker} serves {}, but {reason}",
-        offset_range(from, to.plus(-1))
-    )
+    let last = to.plus(-1);
+    // Once the follower knows of the loss, its own history is no excuse for serving these offsets.
+    let entity =
+        if knows_of_loss { Entity::Offsets(partition, from..=last) } else { Entity::Replica(broker, partition) };
+    Err(Failure {
+        entity,
+        message: format!("{partition}: follower {broker} serves {}, but {reason}", offset_range(from, last)),
+    })
 }
 
 #[cfg(test)]

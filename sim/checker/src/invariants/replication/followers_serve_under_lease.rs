@@ -7,6 +7,7 @@
 //! allows twice that. Records that a later leader commits do not count, so a follower that stays in an old leader epoch
 //! has no deadline for them.
 
+use crate::ledger::{Entity, Guarantee};
 use crate::{
     invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
     time::{SimTime, in_seconds},
@@ -49,7 +50,7 @@ fn lease_max(ledger: &Ledger) -> Duration {
     let lease = longest(broker_keys::REPLICA_LAG_TIME_MAX_MS)
         + longest(broker_keys::REPLICA_FETCH_WAIT_MAX_MS)
         + Duration::from_millis(1);
-    if ledger.clocks.are_exact() { lease } else { lease.saturating_mul(2) }
+    if ledger.has_lost(&Entity::Cluster, Guarantee::TrueClocks) { lease.saturating_mul(2) } else { lease }
 }
 
 impl Check for FollowersServeUnderLease {

@@ -8,6 +8,7 @@
 //! had.
 
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -16,6 +17,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "high_watermark_is_covered",
     description: "all ISR members have the records below the high watermark, which does not advance under min ISR",
+    needs: &[Guarantee::Records],
     ..Invariant::stateful::<HighWatermarkIsCovered>(&[EventKind::Replica])
 };
 
@@ -107,7 +109,7 @@ impl Check for HighWatermarkIsCovered {
 fn is_lost_to_successor(ledger: &Ledger, tp: TopicPartition, leader_epoch: LeaderEpoch, offset: Offset) -> bool {
     let latest = ledger.committed.get(tp).and_then(|committed| committed.leader);
     let is_replaced = latest.is_some_and(|(_, latest)| leader_epoch < latest);
-    let is_lost = is_replaced && ledger.exemption_rules().covers_offset(tp, offset);
+    let is_lost = is_replaced && INVARIANT.is_excused(ledger, &Entity::offset(tp, offset));
     runtime::mark!(is_lost, "a replaced leader counts a fetch from before its follower truncated");
     is_lost
 }

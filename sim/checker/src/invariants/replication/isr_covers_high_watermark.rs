@@ -7,6 +7,7 @@
 //! can spare, the check waits until a new leader has started, and then requires only the records that survive.
 
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee};
 use broker_events::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, TopicPartition};
@@ -15,14 +16,16 @@ use protocol::ids::{BrokerId, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "isr_covers_high_watermark",
     description: "every replica in the ISR or ELR has all records below the high watermark",
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory],
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };
 
 fn candidates(ledger: &mut Ledger, partition: TopicPartition) -> Verdict {
     let Some(state) = ledger.metadata.image.partition(partition) else { return Ok(()) };
     // The loss is known only when the new leader starts.
-    if ledger.guarantees.is_exposed(partition) && !ledger.replication().has_leader_started(partition) {
+    if ledger.has_lost(&Entity::Partition(partition), Guarantee::Tolerance)
+        && !ledger.replication().has_leader_started(partition)
+    {
         return Ok(());
     }
     // A replica in an offline log directory cannot be elected, although the directory may return with its data.

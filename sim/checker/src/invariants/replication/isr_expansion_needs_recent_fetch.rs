@@ -1,26 +1,25 @@
 //! Pure. A leader proposes to add a follower to the ISR only if that follower has fetched recently
 //! (`Partition.maybeExpandIsr`, which runs when a follower fetches). To allow for clock drift, "recently" means within
-//! twice `replica.lag.time.max.ms` plus a second.
+//! twice `replica.lag.time.max.ms` plus some slack.
 //!
 //! `isr_covers_high_watermark` checks that the follower has the committed records.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Slack;
 use crate::time::{SimTime, in_seconds};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, TopicPartition};
 use std::time::Duration;
 
-/// Tolerance for clocks that drift by up to 50 %, and (`SLACK`) for a leader that reports its proposal slightly late.
+/// Tolerance for clocks that drift by up to 50 %.
 const DRIFT_FACTOR: u32 = 2;
-const SLACK: Duration = Duration::from_secs(1);
 
 /// Detects ISR expansions for followers that have stopped fetching.
 pub const INVARIANT: Invariant = Invariant {
     name: "isr_expansion_needs_recent_fetch",
     description: "a follower is added to the ISR only if it has fetched recently",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<IsrExpansionNeedsRecentFetch>(&[EventKind::Replica, EventKind::Fetch, EventKind::Simulator])
 };
 
@@ -33,7 +32,7 @@ struct IsrExpansionNeedsRecentFetch {
 }
 
 impl Check for IsrExpansionNeedsRecentFetch {
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Built { replica_lag_ms, .. }) => {
                 self.lag_max = Duration::from_millis(*replica_lag_ms)
@@ -45,7 +44,7 @@ impl Check for IsrExpansionNeedsRecentFetch {
                 for joining in proposed.difference(isr) {
                     let fetched = self.fetched.get(&(observed.broker, *partition, *joining));
                     let idle = observed.at - fetched.copied().unwrap_or_default();
-                    if idle > DRIFT_FACTOR * self.lag_max + SLACK {
+                    if idle > DRIFT_FACTOR * self.lag_max + ledger.slack(Slack::Scheduling) {
                         let seconds = in_seconds(idle);
                         return fail!(
                             Replica(*joining, *partition),

@@ -3,7 +3,7 @@
 //! controller operation are applied together, so the check runs at the first event with a later timestamp.
 
 use crate::{
-    invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
     time::SimTime,
 };
 use metadata::{image::PartitionImage, record::Record};
@@ -13,7 +13,6 @@ use protocol::ids::{BrokerId, DirectoryId};
 pub const INVARIANT: Invariant = Invariant {
     name: "leader_has_directory",
     description: "a replica in a failed log directory is never the leader",
-    exempts: ExemptionScope::Nothing,
     precheck_kinds: &EventKind::CHANGES,
     ..Invariant::stateful::<LeaderHasDirectory>(&[EventKind::Replica, EventKind::Controller])
 };

@@ -5,15 +5,15 @@
 //! A leader whose epoch has ended is exempt from this. But no leader may advance the high watermark with an ISR below
 //! its `min.insync.replicas`.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::ReplicaEvent;
 
 /// Compares a leader's maximal ISR with the controller's ISR and ELR whenever the high watermark advances.
 pub const INVARIANT: Invariant = Invariant {
     name: "maximal_isr_is_superset",
     description: "a leader's maximal ISR includes every replica that the controller could elect",
-    exempts: ExemptionScope::Nothing,
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -3,7 +3,7 @@
 //! restore a broker may have an image of the lost history, but never a mix of the two histories.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use metadata::event::ControllerEvent;
@@ -15,7 +15,6 @@ use std::sync::Arc;
 pub const INVARIANT: Invariant = Invariant {
     name: "metadata_prefixes_agree",
     description: "all nodes apply the same metadata records in the same order",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<MetadataPrefixesAgree>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
 };
 

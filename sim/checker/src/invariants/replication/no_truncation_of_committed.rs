@@ -9,8 +9,8 @@
 //!   the batch and fetches it again.
 //! - Another copy of the batch was corrupted before it was synced, so that a leader may not know its leader epoch.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Exemption;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Exemption, Guarantee};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -20,7 +20,8 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "no_truncation_of_committed",
     description: "no replica truncates a committed batch",
-    exempts: ExemptionScope::Replica,
+    needs: &[Guarantee::ReplicaHistory],
+    exceptions: &[Exemption::RefetchedRecords, Exemption::ExceededTolerance],
     precheck_kinds: &[EventKind::Log],
     ..Invariant::stateful::<NoTruncationOfCommitted>(&[EventKind::Log, EventKind::Replica])
 };
@@ -75,12 +76,12 @@ impl Check for NoTruncationOfCommitted {
             let kept = committed.log.at(batch.base_offset);
             let is_refetched = || {
                 self.is_stale_follower(ledger, observed.broker, *partition, batch.base_offset)
-                    && ledger.exemptions.grant(Exemption::RefetchedRecords)
+                    && INVARIANT.grants(ledger, Exemption::RefetchedRecords)
             };
             let has_lost_epoch = || {
                 ledger.corruption.was_changed_unsynced(*partition, batch.base_offset)
                     && is_ineligible(ledger, observed.broker, *partition)
-                    && ledger.exemptions.grant(Exemption::ExceededTolerance)
+                    && INVARIANT.grants(ledger, Exemption::ExceededTolerance)
             };
             if kept.is_some_and(|kept| kept.crc == batch.crc && kept.leader_epoch == batch.leader_epoch)
                 && !is_refetched()

@@ -1,7 +1,8 @@
 //! Pure. A broker gets a *broker epoch* when it registers with the controller. No two processes get the same one, and a
 //! broker that restarts gets a larger one than it had (KIP-631, KIP-903).
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerEpoch, BrokerId};
@@ -10,8 +11,7 @@ use protocol::ids::{BrokerEpoch, BrokerId};
 pub const INVARIANT: Invariant = Invariant {
     name: "one_broker_epoch",
     description: "a broker epoch identifies one incarnation of one broker",
-    exempts: ExemptionScope::Nothing,
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory],
     ..Invariant::stateful::<OneBrokerEpoch>(&[EventKind::Replica])
 };
 

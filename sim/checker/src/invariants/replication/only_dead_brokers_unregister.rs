@@ -1,13 +1,12 @@
 //! Pure. Only a fenced broker is unregistered. Unregistering a live broker would remove it from every ISR.
 
-use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use metadata::record::Record;
 
 /// Checks that a broker is fenced before each `UnregisterBroker` record.
 pub const INVARIANT: Invariant = Invariant {
     name: "only_dead_brokers_unregister",
     description: "only a fenced broker is unregistered",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };
 

@@ -4,14 +4,15 @@
 //! compacted away may be missing. The comparison ends at the first batch that a fault has corrupted, once the replica
 //! has read it back altered or failed to read it.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::ReplicaEvent;
 
 /// Compares a replica's log with the committed log on every high watermark update.
 pub const INVARIANT: Invariant = Invariant {
     name: "prefixes_agree",
     description: "below the high watermark all replicas hold the same batches",
-    exempts: ExemptionScope::Replica,
+    needs: &[Guarantee::ReplicaHistory],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -3,14 +3,13 @@
 //! `metadata_prefixes_agree` checks the other direction: that no node applies a record of the second.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use metadata::event::ControllerEvent;
 
 /// Detects a second founding, and two quorums that mix.
 pub const INVARIANT: Invariant = Invariant {
     name: "quorum_is_founded_once",
     description: "only an operator founds a second quorum, and no broker of the first one joins it",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Controller, EventKind::Simulator], check)
 };
 

@@ -4,7 +4,8 @@
 //! A controller in turn applies a Raft entry only after a majority of the voters has synced it. A leader counts by the
 //! latest voters in its log, committed or not, so those of any later entry will do as well (KIP-853).
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::ReplicaEvent;
 use metadata::event::{ControllerEvent, RaftEntryId};
 use protocol::ids::{BrokerId, MetadataOffset};
@@ -13,8 +14,7 @@ use protocol::ids::{BrokerId, MetadataOffset};
 pub const INVARIANT: Invariant = Invariant {
     name: "served_metadata_is_committed",
     description: "no response or image reflects metadata that is not committed and applied",
-    exempts: ExemptionScope::Nothing,
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory],
     ..Invariant::stateful::<ServedMetadataIsCommitted>(&[EventKind::Replica, EventKind::Controller])
 };
 

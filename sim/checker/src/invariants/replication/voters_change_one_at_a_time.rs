@@ -3,7 +3,7 @@
 //! place of the old one in a single step: the two majorities might then share no copy of the log.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, DirectoryId};
@@ -12,7 +12,6 @@ use protocol::ids::{BrokerId, DirectoryId};
 pub const INVARIANT: Invariant = Invariant {
     name: "voters_change_one_at_a_time",
     description: "all controllers commit the same voter changes, and each adds or removes one voter",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<VotersChangeOneAtATime>(&[EventKind::Controller, EventKind::Simulator])
 };
 

@@ -11,7 +11,7 @@
 //! moment while it was under way.
 
 use crate::event::{TenantEvent, TenantReply};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use groups::record::Record as GroupRecord;
@@ -21,7 +21,6 @@ use metadata::record::Record;
 pub const INVARIANT: Invariant = Invariant {
     name: "access_needs_permission",
     description: "a client without a permission receives no record and changes nothing",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<AccessNeedsPermission>(&[EventKind::Tenant, EventKind::Controller, EventKind::Replica])
 };
 

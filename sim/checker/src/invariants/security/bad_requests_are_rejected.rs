@@ -8,7 +8,7 @@
 //! Source: `LogValidator`, `ProduceRequest.validateRecords`, `KafkaApis.handleProduceRequest` (`Topic.isInternal`).
 
 use crate::event::{ClientEvent, RawReply, RawRequest};
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use protocol::error_code::ErrorCode;
 
 /// Checks the broker's responses to the raw protocol client.
@@ -16,7 +16,6 @@ pub const INVARIANT: Invariant = Invariant {
     name: "bad_requests_are_rejected",
     description: "malformed batches and client writes to internal topics are rejected, and large requests are \
                   served",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Client], check)
 };
 

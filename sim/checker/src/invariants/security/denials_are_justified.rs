@@ -8,13 +8,12 @@
 //! any moment while it was under way.
 
 use crate::event::{TenantEvent, TenantReply};
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 
 /// Compares each denial that a tenant gets with the reference model.
 pub const INVARIANT: Invariant = Invariant {
     name: "denials_are_justified",
     description: "a client that has the permission is not denied",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Tenant], check)
 };
 

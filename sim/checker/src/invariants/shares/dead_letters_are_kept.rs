@@ -10,7 +10,7 @@
 
 use crate::event::{ClientEvent, RecordTag, ShareAction, ShareClientEvent};
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict};
-use crate::ledger::each_offset;
+use crate::ledger::{Entity, Guarantee, each_offset};
 use broker_events::{ChangeCause, DeliveryAction, ShareEvent};
 use collections::SortedMap;
 use metadata::config::{
@@ -25,7 +25,7 @@ use protocol::{
 pub const INVARIANT: Invariant = Invariant {
     name: "dead_letters_are_kept",
     description: "a record that a share group has given up is in its dead-letter topic",
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory, Guarantee::LaterRecords],
     ..Invariant::stateful::<DeadLettersAreKept>(&[EventKind::Share, EventKind::Member, EventKind::Client])
 };
 
@@ -54,7 +54,7 @@ fn may_lack_letters(ledger: &Ledger, topic_id: TopicId) -> bool {
     topic.partitions().map(|(partition, _)| TopicPartition { topic_id, partition }).any(|tp| {
         ledger.committed.expired_below(tp) > Offset::ZERO
             || ledger.compaction.history(tp).is_some_and(|cleaned| cleaned.has_removals())
-            || !ledger.guarantees.is_durable(tp) && ledger.exemption_rules().covers_offsets_from(tp, Offset::ZERO)
+            || INVARIANT.is_excused(ledger, &Entity::offset(tp, Offset::ZERO))
     })
 }
 

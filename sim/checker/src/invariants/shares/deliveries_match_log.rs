@@ -6,11 +6,12 @@
 
 use crate::event::{ShareAction, ShareClientEvent, ShareDelivery};
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Visibility;
+use crate::ledger::{Guarantee, Visibility};
 
 pub const INVARIANT: Invariant = Invariant {
     name: "deliveries_match_log",
     description: "share consumers get only committed records that their isolation level admits",
+    needs: &[Guarantee::LaterRecords],
     ..Invariant::stateless(&[EventKind::Member], check)
 };
 
@@ -27,8 +28,6 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     match ledger.committed.visibility(from.by_id(), *offset) {
         Visibility::Visible => Ok(()),
         Visibility::Undecided | Visibility::Aborted if !is_read_committed => Ok(()),
-        // The record, or the marker that committed it, may be lost.
-        _ if ledger.exemption_rules().covers_offsets_from(from.by_id(), *offset) => Ok(()),
         visibility => fail!(
             Read(group.to_string(), from.by_id(), *offset),
             "{group} got {from} offset {offset}, which is {visibility:?}"

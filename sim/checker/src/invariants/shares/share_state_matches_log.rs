@@ -6,8 +6,8 @@
 //! Deleted topics are left out. The replay uses the coordinator's own code, so a record that this code always applies
 //! wrongly goes unnoticed.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Batch, Exemption};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Batch, Exemption, Guarantee};
 use broker_events::ShareEvent;
 use collections::SortedMap;
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
@@ -21,7 +21,8 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "share_state_matches_log",
     description: "the pruned log of a share coordinator yields the same state as the whole log",
-    exempts: ExemptionScope::Partition,
+    needs: &[Guarantee::WholePartition],
+    exceptions: &[Exemption::UnreportedWrite],
     ..Invariant::stateful::<ShareStateMatchesLog>(&[EventKind::Share, EventKind::Log])
 };
 
@@ -70,7 +71,7 @@ impl Check for ShareStateMatchesLog {
             _ => return Ok(()),
         };
         let Some((found, whole)) = found.zip(whole) else {
-            ledger.exemptions.grant(Exemption::UnreportedWrite);
+            INVARIANT.grants(ledger, Exemption::UnreportedWrite);
             return Ok(());
         };
         // A coordinator forgets a deleted topic before its tombstones are written.

@@ -6,6 +6,7 @@
 
 use super::{LeaderCheck, LeaderStep};
 use crate::invariants::{AnyEvent, Invariant, Ledger, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::{DeliveryAction, ShareEvent};
 use collections::SortedMap;
 use protocol::{
@@ -16,7 +17,7 @@ use protocol::{
 pub const INVARIANT: Invariant = Invariant {
     name: "stale_share_leaders_are_fenced",
     description: "once a leader has loaded a share partition, earlier leader and state epochs store nothing",
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory, Guarantee::GroupState],
     ..Invariant::of_share_leaders::<StaleLeadersAreFenced>()
 };
 

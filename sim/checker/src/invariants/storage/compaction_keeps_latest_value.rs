@@ -19,10 +19,8 @@
 //! wrong.
 
 use crate::event::{ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag};
-use crate::invariants::{
-    AnyEvent, Check, EventKind, ExemptionScope, InHistory, Invariant, Ledger, ObservedEvent, RunEnd, Verdict,
-};
-use crate::ledger::{Exemption, Visibility};
+use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, RunEnd, Verdict};
+use crate::ledger::{Entity, Exemption, Guarantee, Visibility};
 use crate::time::{SimTime, whole_millis};
 use collections::{SortedMap, SortedSet};
 use metadata::config::topic_keys;
@@ -84,7 +82,8 @@ impl PartitionHistory {
 pub const INVARIANT: Invariant = Invariant {
     name: "compaction_keeps_latest_value",
     description: "compaction keeps each key's latest record and unexpired tombstones, and resurrects no value",
-    exempts: ExemptionScope::Replica,
+    needs: &[Guarantee::ReplicaHistory, Guarantee::Records],
+    exceptions: &[Exemption::IndeterminateSend, Exemption::ReadAcrossLeaders, Exemption::ClockError],
     in_history: InHistory::WithoutDeletion,
     ..Invariant::stateful::<CompactionKeepsLatestValue>(&[
         EventKind::Log,
@@ -172,8 +171,10 @@ impl CompactionKeepsLatestValue {
         let partition = &self.partitions[name];
         let known = partition.records.range(from..).map(|(offset, known)| (*offset, known.keyed.key));
         let mut all = known.chain(partition.displaced.range((from, 0)..).copied());
-        all.any(|(offset, other)| other == key && ledger.exemption_rules().covers_offset(tp, offset))
-            || self.has_indeterminate(name, key, false) && ledger.exemption_rules().covers_offsets_from(tp, from)
+        all.any(|(offset, other)| other == key && INVARIANT.is_excused(ledger, &Entity::offset(tp, offset)))
+            || self.has_indeterminate(name, key, false)
+                && ledger.has_lost(&Entity::offset(tp, from), Guarantee::LaterRecords)
+                && INVARIANT.grants(ledger, Exemption::LostRecord)
     }
 
     fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: SimTime) {
@@ -268,7 +269,7 @@ impl CompactionKeepsLatestValue {
             let may_be_later = || {
                 self.has_indeterminate(&name, key, false)
                     && partition.has_unknown(ledger, tp, (*offset, committed))
-                    && ledger.exemptions.grant(Exemption::IndeterminateSend)
+                    && INVARIANT.grants(ledger, Exemption::IndeterminateSend)
             };
             if ledger.committed.is_skipped(tp, *offset)
                 || partition.has_later(ledger, tp, key, *offset)
@@ -289,7 +290,7 @@ impl CompactionKeepsLatestValue {
                 );
             }
             if age_ms + ledger.clocks.age_error_ms(broker, ledger.now) < limit_ms
-                || !ledger.exemptions.grant(Exemption::ClockError)
+                || !INVARIANT.grants(ledger, Exemption::ClockError)
             {
                 return fail!(
                     Replica(broker, tp),
@@ -318,7 +319,7 @@ impl CompactionKeepsLatestValue {
             let is_replaced = || {
                 self.has_indeterminate(name, key, true)
                     && may_be_later()
-                    && ledger.exemptions.grant(Exemption::IndeterminateSend)
+                    && INVARIANT.grants(ledger, Exemption::IndeterminateSend)
             };
             if known.is_read || is_replaced() || self.has_lost(ledger, name, key, *last) {
                 continue;
@@ -331,7 +332,7 @@ impl CompactionKeepsLatestValue {
             }
             let is_excused = |value: Offset| {
                 partition.is_compacted_by_next_leader(value, *last)
-                    && ledger.exemptions.grant(Exemption::ReadAcrossLeaders)
+                    && INVARIANT.grants(ledger, Exemption::ReadAcrossLeaders)
             };
             let mut values = earlier.iter().filter(|(_, known)| known.is_read && !known.keyed.is_tombstone);
             if let Some((stale, _)) = values.find(|(at, _)| !is_excused(*at)) {

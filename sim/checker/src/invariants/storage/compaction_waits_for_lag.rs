@@ -1,10 +1,11 @@
 //! Pure. The cleaner removes no record that is younger than `min.compaction.lag.ms` (KIP-58), so that a consumer that
 //! lags by less sees every value.
 //!
-//! As in Kafka, this does not hold for the part of a log that was compacted before the lag was raised. It is not checked
-//! after a fault of any clock.
+//! As in Kafka, this does not hold for the part of a log that was compacted before the lag was raised. A fault of
+//! any clock excuses it.
 
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use crate::time::whole_millis;
 use collections::SortedMap;
 use metadata::config::topic_keys;
@@ -16,7 +17,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "compaction_waits_for_lag",
     description: "compaction removes no record that is younger than min.compaction.lag.ms",
     // The ledger does not know the configs of a broker whose metadata was rolled back.
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory, Guarantee::TrueClocks],
     ..Invariant::stateful::<CompactionWaitsForLag>(&[EventKind::Log])
 };
 
@@ -38,11 +39,11 @@ impl Check for CompactionWaitsForLag {
         let Some(replica) = ledger.nodes.replica(broker, *tp) else { return Ok(()) };
         // A segment that is partly deleted is not dirty.
         let first_dirty = first_dirty.max(replica.log_start_offset);
-        if lag_ms == 0 || !ledger.clocks.are_exact() {
+        if lag_ms == 0 {
             return Ok(());
         }
 
-        let now_ms = ledger.setup.start_date_ms + ledger.clocks.wall_ms(broker, ledger.now);
+        let now_ms = ledger.wall_ms(broker);
         for cleaned in batches.iter().filter(|cleaned| cleaned.base_offset >= first_dirty) {
             let written = replica.log.at(cleaned.base_offset).and_then(|batch| ledger.written.get(*tp, batch));
             for (offset, timestamp) in written.iter().flat_map(|written| &written.timestamps) {

@@ -10,7 +10,8 @@
 //! tombstones of a recreated topic, or of a key that has had an unacknowledged send or one without idempotence.
 
 use crate::event::{ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordKey, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -37,7 +38,7 @@ struct KeyHistory {
 pub const INVARIANT: Invariant = Invariant {
     name: "copies_miss_no_deletion",
     description: "a copy of a compacted log gets the tombstone or marker of each record that it has",
-    exempts: ExemptionScope::Partition,
+    needs: &[Guarantee::WholePartition],
     ..Invariant::stateful::<CopiesMissNoDeletion>(&[
         EventKind::Log,
         EventKind::Replica,

@@ -8,14 +8,13 @@
 //! The check relies on the receiver: it fails when a consumer or a follower reports a corrupt batch.
 
 use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 
 /// Detects corrupt batches that reach a consumer or a follower.
 pub const INVARIANT: Invariant = Invariant {
     name: "corruption_is_never_served",
     description: "a broker detects on-disk corruption and never sends it to a client or follower",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Client], check)
 };
 

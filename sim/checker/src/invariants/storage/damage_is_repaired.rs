@@ -9,9 +9,9 @@
 //! It has no deadline if the scenario sets `replica.alter.log.dirs.io.max.bytes.per.second`. A broker that restarts has
 //! to notice the damage again. The second rule does not apply once the controllers were restored from a backup.
 
-use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee};
 use crate::time::SimTime;
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
@@ -27,7 +27,6 @@ const REPAIR_MAX: Duration = Duration::from_secs(20);
 pub const INVARIANT: Invariant = Invariant {
     name: "damage_is_repaired",
     description: "a damaged or outdated log is rebuilt without an operator, and with the same batches",
-    exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Replica],
     ..Invariant::stateful::<DamageIsRepaired>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
 };
@@ -36,7 +35,6 @@ type ReplicaId = (BrokerId, TopicPartition);
 
 #[derive(Default)]
 struct DamageIsRepaired {
-    faults: ActiveFaults,
     /// The replicas that know of damage, each with the time since which it could be repaired.
     damaged: SortedMap<ReplicaId, SimTime>,
     /// The leader epoch and the original CRC of each batch of each future log, by base offset.
@@ -63,7 +61,10 @@ impl DamageIsRepaired {
                 let last = batches.iter().flat_map(|batch| &batch.removed).max();
                 self.compacted_to.extend(last.map(|last| (id, last.plus(1))));
             }
-            LogEvent::Truncated { to, .. } if self.compacted_to.get(&id) > Some(to) && ledger.losses.has_loss(tp) => {
+            LogEvent::Truncated { to, .. }
+                if self.compacted_to.get(&id) > Some(to)
+                    && ledger.has_lost(&Entity::Partition(tp), Guarantee::WholePartition) =>
+            {
                 self.compacted_to.remove(&id);
                 self.outdated.insert(id);
             }
@@ -96,7 +97,9 @@ impl DamageIsRepaired {
             {
                 *since = ledger.now;
             }
-            if self.faults.fault_free_for(*since, ledger.now) > REPAIR_MAX + ledger.setup.failover_allowance {
+            if ledger.now
+                > ledger.undisturbed(*since).without_faults().since + REPAIR_MAX + ledger.setup.failover_allowance
+            {
                 return fail!(
                     Replica(broker, tp),
                     "{tp}: broker {broker} does not repair its log, although other replicas have the batches"
@@ -168,7 +171,6 @@ impl Check for DamageIsRepaired {
                 _ => {}
             },
             AnyEvent::Simulator(event) => {
-                self.faults.observe(observed.at, event);
                 match event {
                     // The disk may return without the compaction, or with other logs.
                     ClusterEvent::Crashed { broker, power: true }

@@ -19,7 +19,7 @@
 //! `__share_group_state`. A record that any replica has compacted away does not count toward the age of its segment.
 
 use crate::event::{ClientEvent, ClusterEvent, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use crate::time::{SimTime, whole_millis};
 use broker_events::{ReplicaEvent, TierEvent};
@@ -38,7 +38,7 @@ const IN_FLIGHT_MAX: Duration = Duration::from_secs(40);
 pub const INVARIANT: Invariant = Invariant {
     name: "deletion_is_allowed",
     description: "only committed records are deleted, by retention or on request",
-    exempts: ExemptionScope::Nothing,
+    exceptions: &[Exemption::ClockError],
     ..Invariant::stateful::<DeletionIsAllowed>(&[
         EventKind::Log,
         EventKind::Replica,
@@ -234,7 +234,7 @@ impl DeletionIsAllowed {
         let forbids = |age_ms| retention.forbids(is_first.then_some(kept_bytes), age_ms);
         let is_clock_error = || forbids(youngest.map(|(age_ms, error_ms)| age_ms + error_ms)).is_none();
         match forbids(youngest.map(|(age_ms, _)| age_ms)) {
-            Some(_) if is_clock_error() && ledger.exemptions.grant(Exemption::ClockError) => Ok(()),
+            Some(_) if is_clock_error() && INVARIANT.grants(ledger, Exemption::ClockError) => Ok(()),
             Some(reason) => fail!(Replica(broker, tp), "{tp}: broker {broker} deletes up to {to}, {reason}"),
             None => Ok(()),
         }

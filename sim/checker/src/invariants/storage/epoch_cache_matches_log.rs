@@ -5,7 +5,7 @@
 //! Replicas use this cache to find where their logs diverge. An entry may be missing or start elsewhere if compaction
 //! has removed the batches that would show it. Entries that start in a damaged range are ignored.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Batch, CompactionHistory, Replica};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -15,7 +15,6 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "epoch_cache_matches_log",
     description: "a log's leader epoch cache matches its batches",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<EpochCacheMatchesLog>(&[EventKind::Log])
 };
 

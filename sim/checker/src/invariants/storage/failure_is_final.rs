@@ -2,7 +2,7 @@
 //! reopened. The contents of the device are unknown, and a later successful fsync does not cover the dropped pages
 //! (KIP-112; Rebello and others, 2020: "Can applications recover from fsync failures?").
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedSet;
 use protocol::ids::{BrokerId, TopicPartition};
 use runtime::observe::Event;
@@ -12,7 +12,6 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "failure_is_final",
     description: "after a failed write or sync, a log accepts no appends or syncs until it is reopened",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<FailureIsFinal>(&[EventKind::Log])
 };
 

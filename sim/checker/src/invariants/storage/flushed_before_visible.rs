@@ -7,6 +7,7 @@
 
 use crate::event::ClientEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::config::topic_keys;
@@ -17,6 +18,7 @@ use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "flushed_before_visible",
     description: "with flush.messages=1, consumers read only records that are synced to disk",
+    needs: &[Guarantee::Records],
     ..Invariant::stateful::<FlushedBeforeVisible>(&[EventKind::Replica, EventKind::Controller, EventKind::Client])
 };
 
@@ -82,7 +84,7 @@ impl Check for FlushedBeforeVisible {
         };
         let Some(leader) = leader else { return Ok(()) };
         let synced = synced_on(leader, tp).max(self.synced_when_served.get(&tp).copied().unwrap_or(Offset::ZERO));
-        if *offset < synced || ledger.exemption_rules().covers_offset(tp, *offset) {
+        if *offset < synced {
             return Ok(());
         }
         fail!(

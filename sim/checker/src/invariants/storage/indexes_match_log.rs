@@ -19,7 +19,7 @@ use super::log_files::{
     with_extension,
 };
 use crate::event::{DirectoryImage, Inspection};
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use bytes::Buf;
 use collections::SortedMap;
 use protocol::{
@@ -35,7 +35,6 @@ use storage::{
 pub const INVARIANT: Invariant = Invariant {
     name: "indexes_match_log",
     description: "each entry of a log's indexes is true of its batches, and no aborted transaction is missing",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Files], check)
 };
 

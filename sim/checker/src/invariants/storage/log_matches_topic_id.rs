@@ -4,7 +4,7 @@
 //! The check has two parts. The first log that a broker opens for a partition of that id is empty. And each batch that
 //! log recovery scans was once written to that partition, unless a fault has corrupted it.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedSet;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use storage::event::LogEvent;
@@ -13,7 +13,6 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "log_matches_topic_id",
     description: "a log holds only records of its topic id, never those of an earlier topic of the same name",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<LogMatchesTopicId>(&[EventKind::Log])
 };
 

@@ -8,9 +8,8 @@
 //! A stall means five seconds. A move is late after 15 seconds without any fault in the cluster, plus an allowance for
 //! the scenario's timeouts. The move of a corrupt log may take longer.
 
-use super::active_faults::ActiveFaults;
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Exemption;
 use crate::time::SimTime;
 use broker_events::{DirectoryAction, ReplicaEvent};
@@ -34,13 +33,12 @@ const THROTTLE_WINDOWS: [BrokerKey<u64>; 2] = [
 pub const INVARIANT: Invariant = Invariant {
     name: "moves_complete_unnoticed",
     description: "a move between log directories completes, and fails no Produce request",
-    exempts: ExemptionScope::Nothing,
+    exceptions: &[Exemption::SlowMove],
     ..Invariant::stateful::<MovesCompleteUnnoticed>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
 };
 
 #[derive(Default)]
 struct MovesCompleteUnnoticed {
-    faults: ActiveFaults,
     /// The start time of each move that must complete.
     moves: SortedMap<(BrokerId, TopicPartition), SimTime>,
     /// Until when the bytes that each broker has copied count against its throttle.
@@ -53,7 +51,7 @@ impl MovesCompleteUnnoticed {
     fn check_action(&mut self, ledger: &Ledger, key: (BrokerId, TopicPartition), action: &DirectoryAction) -> Verdict {
         let (broker, tp) = key;
         match action {
-            DirectoryAction::MoveStarted if !self.faults.has_disk_errors(broker) => {
+            DirectoryAction::MoveStarted if !ledger.faults.has_disk_errors(broker) => {
                 self.moves.insert(key, ledger.now);
             }
             DirectoryAction::Moved | DirectoryAction::MoveCancelled => {
@@ -87,11 +85,11 @@ impl MovesCompleteUnnoticed {
         let deadline = MOVE_MAX + ledger.setup.failover_allowance;
         let is_late = |((broker, _), since): &(&(BrokerId, _), &SimTime)| {
             let since = self.throttled_until.get(broker).map_or(**since, |until| (*until).clamp(**since, ledger.now));
-            self.faults.fault_free_for(since, ledger.now) > deadline
+            ledger.now > ledger.undisturbed(since).without_faults().since + deadline
         };
         let Some((&(broker, tp), _)) = self.moves.iter().find(is_late) else { return Ok(()) };
         self.moves.remove(&(broker, tp));
-        if ledger.corruption.is_corrupt(broker, tp) && ledger.exemptions.grant(Exemption::SlowMove) {
+        if ledger.corruption.is_corrupt(broker, tp) && INVARIANT.grants(ledger, Exemption::SlowMove) {
             return Ok(());
         }
         fail!(
@@ -118,12 +116,11 @@ impl Check for MovesCompleteUnnoticed {
                 self.throttled_until.insert(BrokerId(*broker), ledger.now + Duration::from_secs(count * seconds));
             }
             AnyEvent::Simulator(event) => {
-                self.faults.observe(observed.at, event);
                 if let ClusterEvent::Crashed { broker, .. } | ClusterEvent::Stopped { broker } = event {
                     // The next incarnation starts the move again.
                     self.moves.retain(|(id, _), _| id.0 != *broker);
                 }
-                self.moves.retain(|(id, _), _| !self.faults.has_disk_errors(*id));
+                self.moves.retain(|(id, _), _| !ledger.faults.has_disk_errors(*id));
             }
             _ => {}
         }

@@ -2,7 +2,7 @@
 //! injected into it. Re-replicating an intact replica would mask another bug, such as an incorrect epoch end offset
 //! (KIP-279). A torn write that counted as damage would need an operator.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use storage::event::LogEvent;
 
@@ -10,7 +10,6 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "no_false_corruption_reports",
     description: "a replica is reported as corrupt only if its data was corrupted",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Log], check)
 };
 

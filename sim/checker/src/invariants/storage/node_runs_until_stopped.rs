@@ -9,14 +9,13 @@
 //! The simulator decides whether an exit has such a reason, and this file reports the result.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use protocol::ids::BrokerId;
 
 /// Detects unjustified process exits.
 pub const INVARIANT: Invariant = Invariant {
     name: "node_runs_until_stopped",
     description: "a node exits without being stopped only for a cause, such as failed disks",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateless(&[EventKind::Simulator], check)
 };
 

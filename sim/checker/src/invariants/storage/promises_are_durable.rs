@@ -17,7 +17,7 @@ mod raft;
 mod tests;
 
 use crate::event::{DirectoryImage, FileImage, Inspection, Promise};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use storage::{Checkpoint, EpochEntry, checkpoint, directory, event::LogEvent};
@@ -26,7 +26,6 @@ use storage::{Checkpoint, EpochEntry, checkpoint, directory, event::LogEvent};
 pub const INVARIANT: Invariant = Invariant {
     name: "promises_are_durable",
     description: "when a node answers or deletes something on the strength of durable state, that state is synced",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<PromisesAreDurable>(&[EventKind::Log, EventKind::Files])
 };
 

@@ -13,7 +13,7 @@
 //! `truncated_data_is_quarantined` checks the converse: that a broker quarantines records when it must.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Batch;
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::SortedSet;
@@ -24,7 +24,6 @@ use protocol::ids::{BrokerId, Offset, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "quarantine_has_cause",
     description: "a broker quarantines records only with a cause",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<QuarantineHasCause>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
 };
 

@@ -10,7 +10,7 @@
 //! the log there, even if later records were synced.
 
 use crate::event::{ClusterEvent, DiskChange};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::{Batch, Node};
 use collections::SortedSet;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -20,7 +20,6 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "recovery_keeps_synced",
     description: "log recovery keeps all synced records and adds none that were not written",
-    exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Log],
     ..Invariant::stateful::<RecoveryKeepsSynced>(&[EventKind::Log, EventKind::Simulator])
 };

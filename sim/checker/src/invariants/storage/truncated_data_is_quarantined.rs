@@ -5,7 +5,7 @@
 //! Batches that are corrupt, deleted or compacted away need not be saved. When a whole log is deleted, an intact copy
 //! on another member of the ISR is enough. Nothing is checked while the partition has no leader.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Batch;
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
@@ -20,7 +20,6 @@ type BatchIdentity = (Offset, LeaderEpoch, u32);
 pub const INVARIANT: Invariant = Invariant {
     name: "truncated_data_is_quarantined",
     description: "a follower quarantines committed records that its leader is missing before it removes them",
-    exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Replica, EventKind::Log],
     ..Invariant::stateful::<TruncatedDataIsQuarantined>(&[EventKind::Replica, EventKind::Log])
 };

@@ -2,7 +2,7 @@
 //! log, which could otherwise be one whose diverged records a power loss has restored. `promises_are_durable` checks
 //! that a truncation which the log reports as durable is so.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
@@ -12,7 +12,6 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "truncation_is_durable",
     description: "a replica neither appends nor fetches until its truncation is durable",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<TruncationIsDurable>(&[EventKind::Log, EventKind::Replica, EventKind::Fetch])
 };
 

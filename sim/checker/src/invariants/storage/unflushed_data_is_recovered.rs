@@ -6,7 +6,7 @@
 //! damaged, and gaps from compaction, count as scanned.
 
 use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use crate::ledger::Node;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
@@ -16,7 +16,6 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "unflushed_data_is_recovered",
     description: "after an unclean shutdown, log recovery scans every batch that may not be durable",
-    exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Log],
     ..Invariant::stateful::<UnflushedDataIsRecovered>(&[EventKind::Log, EventKind::Simulator])
 };

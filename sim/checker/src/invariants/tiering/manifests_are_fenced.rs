@@ -1,14 +1,13 @@
 //! Pure. The versions of a manifest form one chain: each follows the one that the store has, and none is of an earlier leader
 //! epoch. An object is written once.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use storage::remote::{MANIFEST_NAME, Manifest, ObjectId};
 
 /// Compares each write to the object store with what it replaces.
 pub const INVARIANT: Invariant = Invariant {
     name: "manifests_are_fenced",
     description: "a replaced leader or a late request changes no manifest, and objects never change",
-    exempts: ExemptionScope::Nothing,
     precheck_kinds: &[EventKind::Tier],
     ..Invariant::stateful::<ManifestsAreFenced>(&[])
 };

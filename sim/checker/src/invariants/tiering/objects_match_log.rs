@@ -4,8 +4,8 @@
 //! An unclean election may lose the marker of a transaction that is copied. A log that
 //! was corrupt is not compared, because the ledger may have its flipped bits.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Replica, Visibility};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee, Replica, Visibility};
 use broker_events::TierEvent;
 use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, TopicPartition};
@@ -16,7 +16,6 @@ use storage::remote::{ObjectId, RemoteObject, RemoteTier};
 pub const INVARIANT: Invariant = Invariant {
     name: "objects_match_log",
     description: "the remote tier has exactly the committed and decided batches of its leader's history",
-    exempts: ExemptionScope::Nothing,
     ..Invariant::stateful::<ObjectsMatchLog>(&[EventKind::Tier])
 };
 
@@ -50,7 +49,9 @@ fn check_object(
             return Err(format!("has offset {offset} in another leader epoch than the leader says"));
         }
         let is_open = matches!(ledger.committed.visibility(tp, offset), Visibility::Undecided);
-        if offset >= ledger.committed.true_high_watermark(tp) || (is_open && !ledger.losses.has_loss(tp)) {
+        if offset >= ledger.committed.true_high_watermark(tp)
+            || (is_open && !ledger.has_lost(&Entity::Partition(tp), Guarantee::WholePartition))
+        {
             return Err(format!("has offset {offset}, which is uncommitted or in an open transaction"));
         }
     }

@@ -6,8 +6,8 @@
 //!
 //! `background_work_is_done` checks that the followers adopt the local start offset.
 
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::ServedLog;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Guarantee, ServedLog};
 use crate::time::{SECOND, SimTime, whole_millis};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
@@ -20,8 +20,7 @@ use storage::remote::{ObjectId, RemoteTier};
 pub const INVARIANT: Invariant = Invariant {
     name: "tiers_meet_retention",
     description: "without faults, both tiers meet their retention and the object store keeps no orphan",
-    exempts: ExemptionScope::Nothing,
-    holds_after_quorum_restore: false,
+    needs: &[Guarantee::MetadataHistory, Guarantee::TrueClocks],
     ..Invariant::stateful::<TiersMeetRetention>(&[EventKind::Inspection, EventKind::Replica])
 };
 
@@ -53,7 +52,7 @@ fn check_idle_log(ledger: &Ledger, log: ServedLog<'_>, tier: &RemoteTier) -> Res
     };
     let written = committed.log.all().iter().filter_map(|batch| ledger.written.get(log.tp, batch));
     let newest_ms = written.map(|written| written.header.max_timestamp.0).max().unwrap_or(0);
-    let now_ms = ledger.setup.start_date_ms + ledger.clocks.wall_ms(log.broker, ledger.now);
+    let now_ms = ledger.wall_ms(log.broker);
     let age_ms = now_ms.saturating_sub(newest_ms);
     let overdue_ms = age_ms.saturating_sub(whole_millis(pass_time(ledger, log)) as i64);
 
@@ -76,12 +75,9 @@ fn check_idle_log(ledger: &Ledger, log: ServedLog<'_>, tier: &RemoteTier) -> Res
 impl TiersMeetRetention {
     fn check_leader(&mut self, ledger: &Ledger, log: ServedLog<'_>) -> Result<(), String> {
         let pass = pass_time(ledger, log);
-        let calm_since = ledger
-            .availability()
-            .leading_since(log.broker, log.tp)
-            .max(ledger.objects.healthy_since())
-            .max(ledger.health.metadata_changed_at);
-        if ledger.now <= calm_since + pass || !ledger.clocks.are_exact() || ledger.setup.has_heavy_load {
+        let calm =
+            ledger.undisturbed(ledger.objects.healthy_since()).with_leader(log.broker, log.tp).with_same_metadata();
+        if ledger.now <= calm.since + pass || ledger.setup.has_heavy_load {
             return Ok(());
         }
         let manifest = ledger.objects.manifest(log.tp).filter(|manifest| manifest.leader_epoch == log.leader_epoch);

@@ -8,8 +8,8 @@
 //! If an unclean election loses a marker, the transaction ends a second time, perhaps with another result. An object in
 //! tiered storage keeps the first result, so a read of it is not judged for that transaction.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Batch, CommittedLog};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Batch, CommittedLog, Entity, Guarantee};
 use broker_events::ReplicaEvent;
 use protocol::{
     ids::{Offset, ProducerId, TopicPartition},
@@ -21,7 +21,7 @@ use protocol::{
 pub const INVARIANT: Invariant = Invariant {
     name: "aborted_transactions_are_listed",
     description: "a read_committed fetch lists exactly the aborted transactions in its batches",
-    exempts: ExemptionScope::Replica,
+    needs: &[Guarantee::ReplicaHistory],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
@@ -69,7 +69,8 @@ fn was_open_at_loss(ledger: &Ledger, tp: TopicPartition, committed: &CommittedLo
     let transaction = committed.transactions.of(batch);
     let Some(marker) = transaction.and_then(|transaction| transaction.marker) else { return false };
     batch.leader_epoch < marker.leader_epoch
-        && (offset.0..=marker.base_offset.0).any(|at| ledger.losses.is_lost(tp, Offset(at)))
+        && (offset.0..=marker.base_offset.0)
+            .any(|at| ledger.has_lost(&Entity::offset(tp, Offset(at)), Guarantee::Records))
 }
 
 /// Returns whether the producer's first marker from offset `first` on is an ABORT marker at or after `fetch_offset`.

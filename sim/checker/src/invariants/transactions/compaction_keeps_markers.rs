@@ -6,10 +6,10 @@
 //! as removed once any replica has removed it.
 
 use crate::invariants::{
-    AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict,
+    AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict,
     storage::compaction_keeps_latest_value::delete_retention_ms,
 };
-use crate::ledger::Exemption;
+use crate::ledger::{Exemption, Guarantee};
 use crate::time::{SimTime, whole_millis};
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
@@ -20,7 +20,8 @@ pub const INVARIANT: Invariant = Invariant {
     name: "compaction_keeps_markers",
     description: "compaction stays below the last stable offset, and a marker outlives the records of its \
                   transaction",
-    exempts: ExemptionScope::Replica,
+    needs: &[Guarantee::ReplicaHistory],
+    exceptions: &[Exemption::ClockError],
     ..Invariant::stateful::<CompactionKeepsMarkers>(&[EventKind::Replica, EventKind::Log])
 };
 
@@ -65,7 +66,7 @@ impl Check for CompactionKeepsMarkers {
                 delete_retention_ms(ledger, topic.id).saturating_sub(whole_millis(observed.at - committed_at));
             let is_clock_error = || {
                 missing_ms <= ledger.clocks.age_error_ms(observed.broker, ledger.now)
-                    && ledger.exemptions.grant(Exemption::ClockError)
+                    && INVARIANT.grants(ledger, Exemption::ClockError)
             };
             if missing_ms > 0 && !is_clock_error() {
                 return violation(format!("a marker, {missing_ms} ms before delete.retention.ms had passed"));

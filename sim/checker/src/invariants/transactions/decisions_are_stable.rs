@@ -5,7 +5,8 @@
 //!
 //! `transaction_coordinator_matches_model` checks that the coordinator never revises a decision.
 
-use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::Guarantee;
 use collections::SortedSet;
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
 use protocol::{api::Plane, ids::ProducerEpoch, messages::WriteTxnMarkersRequest};
@@ -15,7 +16,7 @@ use transactions::metadata::TransactionMetadata;
 pub const INVARIANT: Invariant = Invariant {
     name: "decisions_are_stable",
     description: "a transaction ends in every partition as its coordinator decided, and only after the decision",
-    exempts: ExemptionScope::CoordinatorState,
+    needs: &[Guarantee::KnownWrites, Guarantee::TransactionState],
     ..Invariant::stateful::<DecisionsAreStable>(&[EventKind::Log, EventKind::Replica])
 };
 

@@ -5,15 +5,17 @@
 //! because a leader that has forgotten it verifies the epoch with the coordinator, unless that has lost the later epoch
 //! too. A repeated marker that ends nothing may have any epoch.
 
-use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee};
 use collections::SortedMap;
+use metadata::config::broker_keys;
 use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};
 
 /// Detects committed batches with a fenced producer epoch.
 pub const INVARIANT: Invariant = Invariant {
     name: "fenced_epochs_do_not_append",
     description: "a partition accepts no transaction from a producer epoch after it has stored a higher one",
-    exempts: ExemptionScope::Replica,
+    needs: &[Guarantee::ReplicaHistory, Guarantee::TransactionState],
     ..Invariant::stateful::<FencedEpochsDoNotAppend>(&[EventKind::Replica])
 };
 
@@ -25,7 +27,7 @@ struct FencedEpochsDoNotAppend {
 
 impl Check for FencedEpochsDoNotAppend {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
-        if let Some(tp) = ledger.losses.newly_lost {
+        if let Some(tp) = ledger.committed.newly_cut {
             self.epochs.retain(|(other, _), _| *other != tp);
             for batch in ledger.committed[&tp].log.all() {
                 let highest = self.epochs.entry((tp, batch.producer_id)).or_insert(batch.producer_epoch);
@@ -38,10 +40,11 @@ impl Check for FencedEpochsDoNotAppend {
         {
             let highest = self.epochs.entry((*tp, batch.producer_id)).or_insert(batch.producer_epoch);
             let has_effect = || ledger.committed[tp].transactions.of(batch).is_some();
-            if batch.producer_epoch < *highest
-                && has_effect()
-                && !ledger.exemption_rules().covers_reused_epoch(batch.producer_id)
-            {
+            let may_be_reused = || {
+                ledger.setup.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS)
+                    && INVARIANT.is_excused(ledger, &Entity::Producer(batch.producer_id))
+            };
+            if batch.producer_epoch < *highest && has_effect() && !may_be_reused() {
                 return fail!(
                     Replica(observed.broker, *tp),
                     "{tp}: offset {} is from {}, after epoch {highest}",

@@ -6,8 +6,8 @@
 //! written.
 
 use crate::event::{ClientEvent, TransactionName};
-use crate::invariants::{AnyEvent, Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Exemption;
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Exemption, Guarantee};
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
 
@@ -15,7 +15,8 @@ use protocol::ids::{Offset, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "markers_end_one_transaction",
     description: "a marker decides the records of exactly one application transaction",
-    exempts: ExemptionScope::Transaction,
+    needs: &[Guarantee::TransactionState, Guarantee::Records],
+    exceptions: &[Exemption::LateTransactionRequest],
     ..Invariant::stateful::<MarkersEndOneTransaction>(&[EventKind::Replica, EventKind::Client])
 };
 
@@ -50,7 +51,8 @@ impl Check for MarkersEndOneTransaction {
         };
         let clients = &ledger.client_transactions;
         let committed = ledger.committed.get(at.by_id()).filter(|_| !ledger.metadata.is_topic_deleted(at.by_id()));
-        let committed = committed.filter(|_| !ledger.losses.is_lost(at.by_id(), *offset));
+        let committed =
+            committed.filter(|_| !ledger.has_lost(&Entity::offset(at.by_id(), *offset), Guarantee::Records));
         let Some((name, committed)) = clients.transaction_of(*tag).zip(committed) else {
             return Ok(());
         };
@@ -65,8 +67,8 @@ impl Check for MarkersEndOneTransaction {
         let other = *self.seen.entry((at.by_id(), first)).or_insert(name);
         let is_late = || [name, other].into_iter().any(|name| clients.may_be_affected_by_late_request(name));
         if other == name
-            || is_late() && ledger.exemptions.grant(Exemption::LateTransactionRequest)
-            || ledger.exemption_rules().covers_offset(at.by_id(), first)
+            || is_late() && INVARIANT.grants(ledger, Exemption::LateTransactionRequest)
+            || INVARIANT.is_excused(ledger, &Entity::offset(at.by_id(), first))
         {
             return Ok(());
         }

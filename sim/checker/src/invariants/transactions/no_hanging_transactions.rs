@@ -5,8 +5,8 @@
 //! The check compares committed logs. A leader appends only after the coordinator has committed the partition, and a
 //! coordinator completes a transaction only after all its markers are committed. Deleted topics are exempt.
 
-use crate::invariants::{EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::is_in_progress;
+use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Guarantee, is_in_progress};
 use protocol::{ids::TopicPartition, transaction::ProducerIdAndEpoch};
 use storage::event::BatchKind;
 use transactions::metadata::TransactionState;
@@ -15,7 +15,7 @@ use transactions::metadata::TransactionState;
 pub const INVARIANT: Invariant = Invariant {
     name: "no_hanging_transactions",
     description: "every open transaction in a partition is in progress at its coordinator",
-    exempts: ExemptionScope::CoordinatorState,
+    needs: &[Guarantee::KnownWrites, Guarantee::TransactionState],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -9,12 +9,14 @@
 //! input that its transactions process twice or not at all.
 
 use crate::invariants::{InHistory, Invariant};
+use crate::ledger::Exemption;
 use history::transactions::AnomalyKind;
 
 /// Detects input records that a pipeline processes twice or never.
 pub const INVARIANT: Invariant = Invariant {
     name: "pipeline_is_exactly_once",
     description: "a pipeline processes each committed input record exactly once",
+    exceptions: &[Exemption::LateTransactionRequest, Exemption::ExpiredOffset],
     in_history: InHistory::WithoutRemoval,
     ..Invariant::forbidding(&[AnomalyKind::ProcessedTwice, AnomalyKind::NotProcessed])
 };

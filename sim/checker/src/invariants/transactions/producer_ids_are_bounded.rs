@@ -6,6 +6,7 @@
 //! sets the limit and no producer can have expired: `producer.id.expiration.ms` is not set, and no clock has jumped.
 
 use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Entity, Guarantee};
 use collections::SortedSet;
 use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::{BrokerKey, broker_keys};
@@ -32,11 +33,9 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
     else {
         return Ok(());
     };
-    let may_expire =
-        || ledger.setup.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS) || ledger.faults.has_had_clock_jump();
     if producer_id.0 < 0
         || !ledger.setup.has_property(LIMIT)
-        || may_expire()
+        || ledger.has_lost(&Entity::Replica(observed.broker, *partition), Guarantee::ProducerMemory)
         || ledger.metadata.has_coordinator(*partition)
     {
         return Ok(());

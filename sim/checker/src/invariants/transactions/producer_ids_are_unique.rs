@@ -7,8 +7,8 @@
 //! The check sees only the ids in committed batches and in `__transaction_state`, and not the responses to
 //! InitProducerId.
 
-use crate::invariants::{Check, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::TransactionTransition;
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Guarantee, TransactionTransition};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{ProducerEpoch, ProducerId};
 use storage::event::BatchKind;
@@ -18,7 +18,7 @@ use transactions::{metadata::TransactionState, record::TransactionalId};
 pub const INVARIANT: Invariant = Invariant {
     name: "producer_ids_are_unique",
     description: "no producer id is given out twice, and its epoch never falls or overflows",
-    exempts: ExemptionScope::Transaction,
+    needs: &[Guarantee::TransactionState],
     ..Invariant::stateful::<ProducerIdsAreUnique>(&[EventKind::Replica])
 };
 

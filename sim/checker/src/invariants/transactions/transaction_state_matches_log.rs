@@ -8,8 +8,8 @@
 //! absent if its last record was compacted away in favour of a record that is lost. The nearest mutant is
 //! `transactions-dropped-on-load`.
 
-use crate::invariants::{AnyEvent, EventKind, ExemptionScope, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Exemption;
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::ledger::{Exemption, Guarantee};
 use broker_events::TransactionEvent;
 use collections::SortedMap;
 use protocol::ids::Offset;
@@ -19,7 +19,8 @@ use transactions::record::TransactionRecord;
 pub const INVARIANT: Invariant = Invariant {
     name: "transaction_state_matches_log",
     description: "a transaction coordinator loads the state that was written, with or without compaction",
-    exempts: ExemptionScope::Replica,
+    needs: &[Guarantee::ReplicaHistory],
+    exceptions: &[Exemption::LossInPartition],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 
@@ -47,7 +48,7 @@ fn check(ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         }
 
         let is_lost = loaded.is_none() && ledger.contents().has_lost_transaction_successor(*partition, id, offset);
-        if !(is_lost && ledger.exemptions.grant(Exemption::LossInPartition)) {
+        if !(is_lost && INVARIANT.grants(ledger, Exemption::LossInPartition)) {
             return fail!(
                 Replica(observed.broker, *partition),
                 "broker {} loaded {partition} up to {end} and has {loaded:?} for {id}, but {last_written:?} was written",

@@ -1,4 +1,4 @@
-//! Pure. After the faults have ended, every transaction is complete within its timeout and [`SLACK`], whether or not
+//! Pure. After the faults have ended, every transaction is complete within its timeout and 30 seconds, whether or not
 //! its producer is alive. The time starts again when a node stops, and does not run while a partition may need an
 //! operator. A transaction is excused if the faults destroyed its state, if it waits for a partition whose last copy is
 //! corrupt, or if a failed write has left the checker unsure what `__transaction_state` contains.
@@ -9,20 +9,19 @@
 
 use crate::event::ClusterEvent;
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict};
-use crate::ledger::{Exemption, is_in_progress};
+use crate::ledger::{Entity, Exemption, Guarantee, Slack, is_in_progress};
 use crate::time::SimTime;
 use collections::SortedMap;
 use protocol::ids::TopicPartition;
 use std::time::Duration;
 use transactions::record::TransactionalId;
 
-/// The time for the cluster to recover, and for the markers to be written.
-const SLACK: Duration = Duration::from_secs(30);
-
 /// Detects transactions that stay in progress after the faults have ended.
 pub const INVARIANT: Invariant = Invariant {
     name: "transactions_end",
     description: "after the faults end, every transaction ends within its timeout, and no partition stays blocked",
+    needs: &[Guarantee::KnownWrites, Guarantee::TransactionState],
+    exceptions: &[Exemption::ExceededTolerance],
     ..Invariant::stateful::<TransactionsEnd>(&[EventKind::Replica, EventKind::Fetch, EventKind::Simulator])
 };
 
@@ -83,22 +82,18 @@ impl Check for TransactionsEnd {
         }
         let Some(healthy_since) = self.healthy_since.filter(|_| !self.in_progress.is_empty()) else { return Ok(()) };
         if ledger.guarantees.may_need_operator(&ledger.metadata.image)
-            && ledger.exemptions.grant(Exemption::ExceededTolerance)
+            && INVARIANT.grants(ledger, Exemption::ExceededTolerance)
         {
             self.healthy_since = Some(now);
             return Ok(());
         }
-        let is_overdue = |(began, timeout): &(SimTime, Duration)| now > healthy_since.max(*began) + *timeout + SLACK;
+        let is_overdue = |(began, timeout): &(SimTime, Duration)| {
+            ledger.undisturbed(healthy_since).after(*began).exceeds_by(Slack::Recovery, *timeout).is_some()
+        };
         self.in_progress.retain(|id, times| {
-            let is_unknown =
-                || ledger.transactions.is_incomplete && ledger.exemptions.grant(Exemption::UnreportedWrite);
-            let is_lost = || {
-                ledger.exemption_rules().has_id_lost_state(id)
-                    && ledger.exemptions.grant(Exemption::LostTransactionState)
-            };
             let is_blocked =
-                || waits_for_corrupt_leader(ledger, id) && ledger.exemptions.grant(Exemption::ExceededTolerance);
-            !(is_overdue(times) && (is_unknown() || is_lost() || is_blocked()))
+                || waits_for_corrupt_leader(ledger, id) && INVARIANT.grants(ledger, Exemption::ExceededTolerance);
+            !(is_overdue(times) && (INVARIANT.is_excused(ledger, &Entity::transaction(id)) || is_blocked()))
         });
         match self.in_progress.iter().find(|(_, times)| is_overdue(times)) {
             Some((id, (began, timeout))) => fail!(
@@ -113,13 +108,10 @@ impl Check for TransactionsEnd {
 
     fn at_end(&mut self, ledger: &mut Ledger, end: &RunEnd) -> Verdict {
         // After a loss, the run does not wait for transactions to end.
-        let is_excused = || {
-            !ledger.exemption_rules().guarantees_transactions()
-                && ledger.exemptions.grant(Exemption::LostTransactionState)
-        };
+        let is_excused = || INVARIANT.is_excused(ledger, &Entity::Cluster);
         match ledger.contents().open_transactions().next().filter(|_| end.drained && !is_excused()) {
             Some((tp, open)) => fail!(
-                Producer(open.producer().id),
+                offset(tp, open.first_offset()),
                 "{tp}: the transaction of {} from offset {} never ended",
                 open.producer(),
                 open.first_offset()

@@ -15,6 +15,11 @@ pub struct Availability<'a> {
 }
 
 impl<'a> Availability<'a> {
+    /// Returns the active controller, if there is one.
+    pub fn active_controller(self) -> Option<BrokerId> {
+        self.ledger.health.active_controller.map(|(controller, _)| controller)
+    }
+
     /// Returns the image that a broker had published at the time `at`, if it had one that is still kept.
     pub fn image_when(self, broker: BrokerId, at: SimTime) -> Option<&'a Image> {
         self.ledger.metadata.image_at(self.ledger.health.published_at(broker, at)?)

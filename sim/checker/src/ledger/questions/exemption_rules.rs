@@ -16,16 +16,12 @@
 //! budget, or if a restore has undone a change of the topic.
 
 use crate::{
-    event::{Exchange, RecordTag},
+    event::Exchange,
     ledger::{Batch, BatchContents, Exemption, Ledger},
     time::{SECOND, SimTime},
 };
 use collections::SortedMap;
-use history::{
-    outcomes::{Fates, Measurements, OutcomeName},
-    transactions::{Anomaly, AnomalyKind},
-};
-use metadata::config::broker_keys;
+use history::outcomes::{Fates, Measurements, OutcomeName};
 use protocol::{
     ids::{BrokerId, Offset, ProducerId, TopicPartition},
     share::SharePartitionKey,
@@ -48,7 +44,7 @@ pub enum AnswerSource<'a> {
     Transaction(&'a str),
 }
 
-/// Traces a loss to the clients that it affects. A `covers_` method that returns `true` counts an [`Exemption`].
+/// Traces a loss to the groups, the transactions and the responses that it affects.
 #[derive(Clone, Copy)]
 pub struct ExemptionRules<'a> {
     pub(super) ledger: &'a Ledger,
@@ -59,10 +55,9 @@ impl<'a> ExemptionRules<'a> {
     pub fn loss_behind(self, exchange: &Exchange, source: AnswerSource<'_>) -> Option<Exemption> {
         let ledger = self.ledger;
         let broker = exchange.broker;
-        let from = exchange.sent_at.saturating_sub(SECOND);
         let (tp, loss) = match source {
             AnswerSource::Metadata => {
-                return (self.restore_known_since(broker) > from).then_some(Exemption::QuorumRestored);
+                return self.may_have_rolled_back_image(broker, exchange.sent_at).then_some(Exemption::QuorumRestored);
             }
 
             AnswerSource::Producer(tp, producer) => {
@@ -100,14 +95,9 @@ impl<'a> ExemptionRules<'a> {
         }
     }
 
-    /// Returns whether there is such a loss, and counts the exemption.
-    pub fn covers_answer(self, exchange: &Exchange, source: AnswerSource<'_>) -> bool {
-        self.loss_behind(exchange, source).is_some_and(|loss| self.ledger.exemptions.grant(loss))
-    }
-
-    /// Returns the time since which this broker, and each other one that runs, has had none of the metadata that a
-    /// restore rolled back: the start if there was no restore, and [`SimTime::NEVER`] if one of them still may.
-    fn restore_known_since(self, broker: BrokerId) -> SimTime {
+    /// Returns whether this broker, or another one that runs, may have had metadata that a restore rolled back, at most a
+    /// second before a request was sent.
+    pub(super) fn may_have_rolled_back_image(self, broker: BrokerId, sent_at: SimTime) -> bool {
         let metadata = &self.ledger.metadata;
         let mut since = metadata.knows_restore_since(broker);
         for (id, _) in metadata.image.brokers() {
@@ -115,38 +105,11 @@ impl<'a> ExemptionRules<'a> {
                 since = since.max(metadata.knows_restore_since(id));
             }
         }
-        since
+        since > sent_at.saturating_sub(SECOND)
     }
 
-    /// Like [`Losses::is_lost`](crate::ledger::Losses::is_lost), and counts the exemption.
-    pub fn covers_offset(self, tp: TopicPartition, offset: Offset) -> bool {
-        self.ledger.losses.is_lost(tp, offset) && self.ledger.exemptions.grant(Exemption::LostRecord)
-    }
-
-    /// Like [`Self::covers_offset`], but not for a record that was sent after the loss and has taken the offset.
-    pub fn covers_record_at(self, tag: RecordTag, tp: TopicPartition, offset: Offset) -> bool {
-        self.ledger.sent.get(tag).is_none_or(|sent| Some(sent.sent_at) <= self.ledger.losses.lost_at(tp))
-            && self.covers_offset(tp, offset)
-    }
-
-    /// Returns whether a committed record at or after this offset was lost, and counts the exemption.
-    pub fn covers_offsets_from(self, tp: TopicPartition, offset: Offset) -> bool {
-        let is_lost = self.ledger.losses.batches_of(tp).any(|batch| offset < batch.end());
-        is_lost && self.ledger.exemptions.grant(Exemption::LostRecord)
-    }
-
-    /// Returns whether the record at this offset is a retry whose producer may have expired, and counts the exemption.
-    /// `appends_match_model` has checked at the append that the producer had been idle for long enough.
-    pub fn covers_retry(self, tp: TopicPartition, offset: Offset) -> bool {
-        let ledger = self.ledger;
-        let has_offset = |batch: &Batch| (batch.base_offset..batch.end()).contains(&offset);
-        ledger.setup.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS)
-            && ledger.committed.repeated_batches(tp).into_iter().any(has_offset)
-            && ledger.exemptions.grant(Exemption::ExpiredProducer)
-    }
-
-    /// Returns whether the record at this offset was aborted by a marker that is now lost, and counts the exemption.
-    pub fn covers_abort(self, tp: TopicPartition, offset: Offset) -> bool {
+    /// Returns whether the record at this offset was aborted by a marker that is now lost.
+    pub fn has_lost_abort(self, tp: TopicPartition, offset: Offset) -> bool {
         let ledger = self.ledger;
         let transaction = ledger.committed.get(tp).and_then(|it| it.transactions.of(it.log.containing(offset)?));
         let Some(transaction) = transaction else { return false };
@@ -157,25 +120,6 @@ impl<'a> ExemptionRules<'a> {
         };
         let marker = ledger.losses.batches_of(tp).filter(ends_it).find_map(Batch::marker);
         marker.is_some_and(|marker| !marker.result.is_commit())
-            && ledger.exemptions.grant(Exemption::LostTransactionState)
-    }
-
-    /// Returns whether a producer's epoch may be given out and accepted a second time, because its coordinator has lost
-    /// state and the partition may have expired the producer. Counts the exemption.
-    pub fn covers_reused_epoch(self, producer: ProducerId) -> bool {
-        self.ledger.setup.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS)
-            && self.has_producer_lost_state(producer)
-            && self.ledger.exemptions.grant(Exemption::LostTransactionState)
-    }
-
-    /// Returns whether a record was sent in a transaction of such a producer, and counts the exemption. A coordinator
-    /// that has lost state may give out a producer epoch twice, and a leader then takes a new record for a duplicate.
-    pub fn covers_record(self, tag: RecordTag) -> bool {
-        let ledger = self.ledger;
-        let producer =
-            ledger.client_transactions.transaction_of(tag).map(|name| ledger.client_transactions.producer_of(name));
-        producer.is_some_and(|id| self.has_producer_lost_state(id))
-            && ledger.exemptions.grant(Exemption::LostTransactionState)
     }
 
     /// Returns whether a lost batch or topic had a record of this group, or may have decided its pending offsets.
@@ -248,50 +192,6 @@ impl<'a> ExemptionRules<'a> {
         self.lost_transaction_records().next().is_none()
             && ledger.losses.transactional_producers().next().is_none()
             && !(ledger.health.has_corruption && is_unreadable())
-    }
-
-    /// Returns the anomalies in the history of transactions that no loss of data explains.
-    pub fn unexcused_anomalies(self) -> impl Iterator<Item = &'a Anomaly> {
-        let all = self.ledger.client_transactions.anomalies().iter().zip(&self.ledger.exemptions.excused_anomalies);
-        all.filter_map(|(anomaly, is_excused)| (!is_excused).then_some(anomaly))
-    }
-
-    /// Returns the loss, if any, that explains an anomaly in the history of transactions.
-    pub(in crate::ledger) fn exemption_of(self, anomaly: &Anomaly) -> Option<Exemption> {
-        if self.concerns_lost_record(anomaly) {
-            return Some(Exemption::LostRecord);
-        }
-        if let Some(group) = &anomaly.group
-            && self.has_group_lost_state(group)
-        {
-            return Some(Exemption::LostGroupState);
-        }
-        self.concerns_lost_transaction(anomaly).then_some(Exemption::LostTransactionState)
-    }
-
-    fn concerns_lost_record(self, anomaly: &Anomaly) -> bool {
-        let Some((partition, offset)) = &anomaly.record else { return false };
-        let tp = self.ledger.metadata.resolve_topic_id(partition).by_id();
-        match anomaly.group {
-            // A consumer whose position was lost may process any input again.
-            Some(_) => self.ledger.losses.has_loss(tp),
-            None => self.ledger.losses.is_lost(tp, *offset),
-        }
-    }
-
-    fn concerns_lost_transaction(self, anomaly: &Anomaly) -> bool {
-        let is_of_pipeline = matches!(anomaly.kind, AnomalyKind::ProcessedTwice | AnomalyKind::NotProcessed);
-        if !is_of_pipeline && anomaly.transactions.is_empty() {
-            return !self.guarantees_transactions();
-        }
-
-        let history = &self.ledger.client_transactions;
-        let mut producers: Vec<_> = anomaly.transactions.iter().map(|name| history.producer_of(*name)).collect();
-        // Any of the transactions of a pipeline's group may be the torn one.
-        if is_of_pipeline && let Some(group) = &anomaly.group {
-            producers.extend(history.producers_in(group));
-        }
-        producers.into_iter().any(|producer| self.has_producer_lost_state(producer))
     }
 
     /// Checks that the fates add up, and that the outcomes show every harm that an exemption has excused.

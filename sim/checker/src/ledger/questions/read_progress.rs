@@ -51,6 +51,6 @@ impl Ledger {
     fn is_unreadable(&self, tp: &NamedPartition, offset: Offset) -> bool {
         self.compaction.is_removed(tp, offset)
             || self.committed.is_skipped(tp.by_id(), offset)
-            || self.exemption_rules().covers_offset(tp.by_id(), offset)
+            || self.losses.is_lost(tp.by_id(), offset)
     }
 }

@@ -17,7 +17,6 @@ impl Ledger {
                 self.client_transactions.ids_expire =
                     self.setup.has_property(broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS);
                 self.client_transactions.observe(event);
-                self.judge_anomalies();
             }
             AnyEvent::Client(event) if !self.client_transactions.is_empty() => {
                 self.with_client_transactions(|history, is_removed| history.observe_record(event, is_removed));
@@ -44,17 +43,5 @@ impl Ledger {
         let mut history = std::mem::take(&mut self.client_transactions);
         update(&mut history, &|tp, offset| self.contents().may_be_removed(tp, offset));
         self.client_transactions = history;
-        self.judge_anomalies();
-    }
-
-    fn judge_anomalies(&mut self) {
-        while let Some(anomaly) = self.client_transactions.anomalies().get(self.exemptions.excused_anomalies.len()) {
-            let is_excused =
-                self.exemption_rules().exemption_of(anomaly).is_some_and(|exemption| self.exemptions.grant(exemption));
-            if is_excused {
-                self.exemptions.excuse_harm(anomaly.kind.outcomes());
-            }
-            self.exemptions.excused_anomalies.push(is_excused);
-        }
     }
 }

@@ -44,6 +44,7 @@ impl Ledger {
             LogEvent::StartAdvanced { to, .. } => self.replica_start_advanced(broker, tp, *to),
             LogEvent::Emptying { at, .. } => self.log_emptying(tp, *at),
             LogEvent::Failed { .. } => {
+                runtime::mark!(self.metadata.has_coordinator(tp), "a write to the log of a coordinator fails");
                 self.transactions.failed.insert(tp);
             }
             _ => {}

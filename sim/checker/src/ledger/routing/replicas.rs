@@ -127,9 +127,19 @@ impl Ledger {
             return;
         }
 
+        runtime::mark!("a partition loses committed records");
+        runtime::mark!(
+            lost.iter().any(|batch| self.groups.written(tp, batch).is_some()),
+            "a group loses committed state"
+        );
+        runtime::mark!(
+            lost.iter().any(|batch| batch.kind != BatchKind::Plain || self.transactions.written(tp, batch).is_some()),
+            "a transactional id loses committed state"
+        );
         let first_lost = lost[0].base_offset;
         committed.keep_only(kept, first_lost, replica.log_end_offset);
         self.transactions.rewind(tp, committed.log.end());
+        self.committed.newly_cut = Some(tp);
         self.nodes.verify_again_from(tp, first_lost);
         self.compaction.history_mut(tp).batches_lost(&lost);
 

@@ -3,7 +3,7 @@
 use super::{batch, table::Cause};
 use crate::{
     event::{Entry, Exchange},
-    ledger::{AFTERMATH_MAX, AnswerSource, Exemption, GroupSessions, Ledger, is_in_progress},
+    ledger::{AFTERMATH_MAX, AnswerSource, Entity, Exemption, GroupSessions, Guarantee, Ledger, is_in_progress},
     time::{SECOND, SimTime},
 };
 use collections::SortedMap;
@@ -560,8 +560,7 @@ impl<'a> ErrorResponse<'a> {
         let Some((header, producer)) = batch(exchange, entry) else { return false };
         let Some(tp) = entry.partition_in(&ledger.metadata.image) else { return true };
         let may_be_forgotten = ledger.committed.deleted_below(tp) > Offset::ZERO
-            || ledger.setup.has_property(broker_keys::PRODUCER_ID_EXPIRATION_MS)
-            || ledger.faults.has_had_clock_jump();
+            || ledger.has_lost(&Entity::Replica(exchange.broker, tp), Guarantee::ProducerMemory);
         let is_next = |(last, at): &(Sequence, SimTime)| *at < exchange.sent_at && last.0 == header.base_sequence.0 - 1;
         may_be_forgotten || !self.acknowledged.get(&(tp, producer)).is_some_and(is_next)
     }

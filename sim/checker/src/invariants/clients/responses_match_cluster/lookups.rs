@@ -4,7 +4,7 @@
 use crate::{
     event::{Entry, Exchange},
     ledger::Ledger,
-    time::SECOND,
+    time::{SECOND, SimTime},
 };
 use metadata::image::{Image, PartitionImage};
 use protocol::{
@@ -16,7 +16,7 @@ use protocol::{
 fn in_some_image(ledger: &Ledger, exchange: &Exchange, matches: impl Fn(&Image) -> bool) -> bool {
     let from = exchange.sent_at.saturating_sub(SECOND);
     // A broker that restarts replays the metadata log.
-    let is_undisturbed = ledger.health.undisturbed_since(&[exchange.broker]) < from;
+    let is_undisturbed = ledger.undisturbed(SimTime::START).on(&[exchange.broker]).since < from;
     let oldest = ledger.availability().image_when(exchange.broker, from).filter(|_| is_undisturbed).map(Image::offset);
     ledger.metadata.images_back_to(oldest.unwrap_or(MetadataOffset(0))).any(matches)
 }

@@ -11,7 +11,6 @@
 //!
 //! The leader checks every half `replica.lag.time.max.ms`, so it may take one and a half times as long.
 
-use super::super::overdue;
 use crate::{
     invariants::{AnyEvent, Ledger, ObservedEvent, Verdict},
     time::{SimTime, whole_millis},
@@ -64,7 +63,7 @@ impl FollowerLags {
         self.note_election(ledger);
         let broker = observed.broker;
         let Some(tp) = observed.event.replica_partition() else { return Ok(()) };
-        let now_ms = || ledger.clocks.monotonic_ms(broker, ledger.now);
+        let now_ms = || ledger.monotonic_ms(broker);
         if let AnyEvent::Replica(ReplicaEvent::BecameLeader { leader_epoch, leader_epoch_start_offset, isr, .. }) =
             observed.event
         {
@@ -141,7 +140,7 @@ impl FollowerLags {
         if let Some(state) = ledger.metadata.image.partition(tp)
             && let Some(leader) = state.leader
         {
-            self.elected_ms.entry((tp, state.leader_epoch)).or_insert(ledger.clocks.monotonic_ms(leader, ledger.now));
+            self.elected_ms.entry((tp, state.leader_epoch)).or_insert(ledger.monotonic_ms(leader));
         }
     }
 
@@ -169,16 +168,14 @@ impl FollowerLags {
             let (_, changed_at) = *leader.changed.get_or_insert((state.partition_epoch, ledger.now));
 
             for follower in state.isr.iter().filter(|member| **member != broker) {
-                let behind_since = leader.behind_since(*follower).max(changed_at);
+                let lag = ledger.undisturbed(leader.behind_since(*follower)).after(changed_at);
                 // The rest is slow, and most followers lag only for a moment.
-                if overdue(ledger, behind_since, Duration::ZERO).is_none() {
+                if lag.exceeds(Duration::ZERO).is_none() {
                     continue;
                 }
-                let availability = ledger.availability();
-                let able_since =
-                    availability.leading_since(broker, tp).max(availability.deciding_since(&[broker], *follower));
+                let lag = lag.with_leader(broker, tp).with_quorum(&[broker], *follower);
                 let lag_max = ledger.configs().broker_value(broker, broker_keys::REPLICA_LAG_TIME_MAX_MS);
-                if let Some(late) = overdue(ledger, behind_since.max(able_since), lag_max * 3 / 2) {
+                if let Some(late) = lag.exceeds(lag_max * 3 / 2) {
                     return fail!(
                         Replica(*follower, tp),
                         "{tp}: follower {follower} is still in the ISR, and has not caught up {late}"

@@ -7,8 +7,8 @@
 use crate::{
     event::{HandlerEvent, RequestId},
     invariants::{AnyEvent, Ledger, ObservedEvent, Verdict},
-    ledger::ServedRequest,
-    time::{SimTime, in_seconds, whole_millis},
+    ledger::{ServedRequest, Slack},
+    time::{SimTime, whole_millis},
 };
 use collections::SortedMap;
 use metadata::{
@@ -40,7 +40,7 @@ impl BrokerSessions {
                 }
             }
             AnyEvent::Controller(ControllerEvent::Activated { .. }) => {
-                self.activated_ms.insert(controller, ledger.clocks.monotonic_ms(controller, ledger.now));
+                self.activated_ms.insert(controller, ledger.monotonic_ms(controller));
             }
             AnyEvent::Controller(ControllerEvent::BrokerDead { broker_id, reason }) => {
                 return self.check_expiry(ledger, controller, *broker_id, *reason);
@@ -55,7 +55,7 @@ impl BrokerSessions {
         let broker = BrokerId::from(heartbeat.broker_id);
         match event {
             HandlerEvent::Received(_) => {
-                self.unanswered.insert(served.id, ledger.clocks.monotonic_ms(served.node, ledger.now));
+                self.unanswered.insert(served.id, ledger.monotonic_ms(served.node));
                 let registered = ledger.metadata.image.broker(broker);
                 if registered.is_some_and(|registered| registered.epoch.0 == heartbeat.broker_epoch) {
                     self.arrived_at.insert((served.node, broker), ledger.now);
@@ -81,7 +81,7 @@ impl BrokerSessions {
 
         let activated_ms = self.activated_ms.get(&controller);
         let Some(started_ms) = self.renewed_ms.get(&(controller, broker)).max(activated_ms) else { return Ok(()) };
-        let age_ms = ledger.clocks.monotonic_ms(controller, ledger.now) - started_ms;
+        let age_ms = ledger.monotonic_ms(controller) - started_ms;
         let timeout_ms = whole_millis(configs.broker_value(controller, broker_keys::BROKER_SESSION_TIMEOUT_MS));
         // Both readings of the clock are rounded.
         if age_ms + 1 < timeout_ms as i64 {
@@ -94,20 +94,16 @@ impl BrokerSessions {
     }
 
     pub fn check_deadlines(&self, ledger: &Ledger) -> Verdict {
-        let Some((controller, _)) = ledger.health.active_controller else { return Ok(()) };
+        let Some(controller) = ledger.availability().active_controller() else { return Ok(()) };
         let timeout = ledger.configs().broker_value(controller, broker_keys::BROKER_SESSION_TIMEOUT_MS);
-        let limit = timeout + timeout / 8 + ledger.health.commit_slack();
 
         for (broker, _) in ledger.metadata.image.brokers().filter(|(_, broker)| !broker.fenced) {
             let arrived_at = self.arrived_at.get(&(controller, broker)).copied().unwrap_or(SimTime::START);
-            let since = arrived_at.max(ledger.availability().deciding_since(&[], broker));
-            if ledger.now > since + limit {
+            let silence = ledger.undisturbed(arrived_at).with_quorum(&[], broker);
+            if let Some(late) = silence.exceeds_by(Slack::Commit, timeout + timeout / 8) {
                 return fail!(
                     Node(broker),
-                    "broker {broker} is not fenced, although the undisturbed controller {controller} has had no \
-                     heartbeat from it for {:.1} s, where {:.1} s are allowed",
-                    in_seconds(ledger.now - since),
-                    in_seconds(limit)
+                    "broker {broker} is not fenced, although controller {controller} has had no heartbeat from it {late}"
                 );
             }
         }

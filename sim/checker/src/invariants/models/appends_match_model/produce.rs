@@ -24,6 +24,7 @@ use super::{
     verifications::{FINAL_ERRORS, Refusals},
     wall_clock,
 };
+use crate::time::SimTime;
 use crate::{
     invariants::{
         Ledger, Verdict,
@@ -327,7 +328,8 @@ impl PendingBatch {
     fn must_be_served(&self, ledger: &Ledger, served: &ServedRequest, code: ErrorCode) -> bool {
         let Some(log) = self.tp.and_then(|tp| ServedLog::find(ledger, served.node, tp)) else { return false };
         let is_transactional = self.header.as_ref().is_some_and(BatchHeader::is_transactional);
-        let may_be_injected = is_transactional && served.received_at <= ledger.health.injects_until;
+        let may_be_injected =
+            is_transactional && served.received_at <= ledger.undisturbed(SimTime::START).without_stress().since;
         log.is_leader() && must_be_available(ledger, log, served.received_at, code) && !may_be_injected
     }
 

@@ -77,7 +77,7 @@ impl Fetcher {
 
     /// Returns whether a fault may have kept the broker from reading a log since the request arrived.
     pub fn is_disturbed(self, ledger: &Ledger) -> bool {
-        ledger.health.running_since(self.broker) >= self.received_at
+        ledger.undisturbed(SimTime::START).on_node(self.broker).since >= self.received_at
     }
 }
 

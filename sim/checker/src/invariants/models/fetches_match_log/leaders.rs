@@ -25,7 +25,7 @@
 
 use crate::{
     invariants::{AnyEvent, Ledger, ObservedEvent, Verdict},
-    ledger::Replica,
+    ledger::{Entity, Guarantee, Replica},
     time::{SECOND, SimTime, in_seconds},
 };
 use broker_events::ReplicaEvent;
@@ -234,7 +234,7 @@ impl Leader {
         }
         let (_, lag_max) = ledger.setup.property_range(broker_keys::REPLICA_LAG_TIME_MAX_MS);
         let caught_up_at = follower.caught_up_at.max(self.isr_changed_at);
-        ledger.now <= caught_up_at + lag_max + SECOND || !ledger.clocks.are_exact()
+        ledger.now <= caught_up_at + lag_max + SECOND || ledger.has_lost(&Entity::Cluster, Guarantee::TrueClocks)
     }
 
     fn expect_high_watermark(&mut self, ledger: &Ledger, replica: &Replica) {

@@ -112,7 +112,7 @@ impl FetchProgress {
         let first = Deferrals { offset, since: ledger.now, count: 0 };
         let mut deferrals = earlier.filter(|earlier| earlier.offset == offset).unwrap_or(first);
         deferrals.count += 1;
-        let may_be_injected = deferrals.since <= ledger.health.injects_until;
+        let may_be_injected = deferrals.since <= ledger.undisturbed(SimTime::START).without_stress().since;
         let count_max = if may_be_injected { INJECTED_DEFERRALS_MAX } else { DEFERRALS_MAX };
         if deferrals.count > count_max && ledger.now > deferrals.since + SECOND {
             return Err(format!("has withheld the batch at offset {offset} from {} responses", deferrals.count));

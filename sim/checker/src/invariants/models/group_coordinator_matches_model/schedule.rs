@@ -15,7 +15,6 @@ use super::{
 use crate::invariants::{Failure, Verdict};
 use crate::{
     event::RequestId,
-    invariants::liveness::overdue,
     ledger::{Exemption, Ledger, ServedRequest},
     time::SimTime,
 };
@@ -87,7 +86,7 @@ fn is_modelled(decision: &GroupDecision) -> bool {
 
 fn unless_excused(ledger: &Ledger, exemption: Option<Exemption>, verdict: Verdict) -> Verdict {
     verdict.or_else(|what| {
-        if exemption.is_some_and(|exemption| ledger.exemptions.grant(exemption)) { Ok(()) } else { Err(what) }
+        if exemption.is_some_and(|exemption| super::INVARIANT.grants(ledger, exemption)) { Ok(()) } else { Err(what) }
     })
 }
 
@@ -191,7 +190,8 @@ impl Shard {
             ledger.metadata.image.partition(ended.partition).is_some_and(|state| state.leader == Some(ended.node));
         if is_postponed
             && leads
-            && let Some(period) = overdue(ledger, ledger.availability().writable_since(ended.partition), Duration::ZERO)
+            && let Some(period) =
+                ledger.undisturbed(SimTime::START).with_writes(ended.partition).exceeds(Duration::ZERO)
         {
             return fail!(
                 Replica(ended.node, ended.partition),

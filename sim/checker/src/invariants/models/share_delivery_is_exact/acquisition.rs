@@ -18,7 +18,7 @@ use super::{
     settings::LeaderContext,
     window::{SharedRecord, Window},
 };
-use crate::ledger::{Batch, Ledger, Replica, ServedLog};
+use crate::ledger::{Batch, Entity, Guarantee, Ledger, Replica, ServedLog};
 use protocol::{
     ids::{Offset, TopicPartition},
     record_batch,
@@ -101,7 +101,7 @@ impl<'a> SharedLog<'a> {
         let read = LogRead { from: offset, log_start_offset: self.replica.client_start(), is_read_committed };
         !matches!(self.content(offset, read), Content::Record | Content::Uncommitted)
             || self.ledger.compaction.history(self.tp).is_some_and(|history| history.is_record_removed(offset))
-            || self.ledger.exemption_rules().covers_offset(self.tp, offset)
+            || super::INVARIANT.is_excused(self.ledger, &Entity::offset(self.tp, offset))
     }
 
     /// Returns whether a fetch has work to do if the replica has this high watermark.
@@ -114,7 +114,11 @@ impl<'a> SharedLog<'a> {
             return true;
         }
         // After a loss, the replica may have open transactions that the committed log lacks.
-        let committed = self.ledger.committed.get(self.tp).filter(|_| !self.ledger.losses.has_loss(self.tp));
+        let committed = self
+            .ledger
+            .committed
+            .get(self.tp)
+            .filter(|_| !self.ledger.has_lost(&Entity::Partition(self.tp), Guarantee::WholePartition));
         committed.is_some_and(|log| first < log.transactions.last_stable_offset(high_watermark))
     }
 

@@ -29,7 +29,7 @@ pub struct LeaderContext<'a> {
 
 impl<'a> LeaderContext<'a> {
     pub fn new(ledger: &'a Ledger, broker: BrokerId, group: &str) -> Self {
-        let now = MonotonicMillis(ledger.clocks.monotonic_ms(broker, ledger.now).unsigned_abs());
+        let now = MonotonicMillis(ledger.monotonic_ms(broker).unsigned_abs());
         Self { ledger, broker, settings: GroupSettings::of(ledger, broker, group), now }
     }
 

@@ -8,7 +8,7 @@
 //!
 //! A lookup may wait for the disk, so the leader may find any offset that was right between its start and its end.
 
-use crate::ledger::{Ledger, Replica};
+use crate::ledger::{Entity, Ledger, Replica};
 use metadata::config::{duration::parse_iso8601, group_keys::SHARE_AUTO_OFFSET_RESET};
 use protocol::{
     ids::{BrokerId, Offset, TopicPartition, WallMillis},
@@ -34,7 +34,7 @@ impl StartLookup {
     pub fn begin(ledger: &Ledger, broker: BrokerId, key: &SharePartitionKey, replica: &Replica) -> Self {
         let configs = &ledger.metadata.published_by(broker).configs;
         let configured = configs.of_group(&key.group_id, SHARE_AUTO_OFFSET_RESET).unwrap_or_default();
-        let now_ms = ledger.setup.start_date_ms + ledger.clocks.wall_ms(broker, ledger.now);
+        let now_ms = ledger.wall_ms(broker);
         let strategy = match configured.trim().strip_prefix("by_duration:").and_then(parse_iso8601) {
             Some(age) => Strategy::Since(WallMillis((i128::from(now_ms) - age.as_millis()).max(0) as i64)),
             None if configured.trim() == "earliest" => Strategy::Earliest,
@@ -68,7 +68,7 @@ impl StartLookup {
         let is_certain = |offset: Offset| {
             (replica.client_start()..self.high_watermark).contains(&offset)
                 && !ledger.compaction.history(self.tp).is_some_and(|history| history.is_record_removed(offset))
-                && !ledger.exemption_rules().covers_offset(self.tp, offset)
+                && !super::INVARIANT.is_excused(ledger, &Entity::offset(self.tp, offset))
         };
         recent.map(|(offset, _)| *offset).find(|offset| *offset == chosen || is_certain(*offset))
     }

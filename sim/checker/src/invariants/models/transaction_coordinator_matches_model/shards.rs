@@ -8,7 +8,7 @@ use super::rules;
 use crate::{
     event::ClusterEvent,
     invariants::{AnyEvent, Ledger, ObservedEvent, Verdict},
-    ledger::ClockError,
+    ledger::{Entity, Guarantee},
     time::SimTime,
 };
 use TransactionState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
@@ -177,7 +177,7 @@ impl Shards {
         let Some(Version { metadata: Some(stored), end, due_ms }) = shard.latest(&record.id) else {
             return Err("only a request can create a transactional id".to_owned());
         };
-        let early_ms = due_ms.map_or(0, |due_ms| due_ms - monotonic_ms(ledger, node));
+        let early_ms = due_ms.map_or(0, |due_ms| due_ms - ledger.monotonic_ms(node));
         if early_ms > 0 {
             return Err(format!("there is no request, and its timer has {early_ms} ms left"));
         }
@@ -214,7 +214,7 @@ impl Shards {
         let shard = self.loaded.get_mut(&(node, tp)).expect("the broker serves the id");
         let mut next_due_ms = metadata.as_ref().and_then(|metadata| due_ms(ledger, node, metadata, 0));
         if let Some(Version { metadata: Some(before), due_ms: Some(due_ms), .. }) = shard.latest(&id) {
-            let late_ms = monotonic_ms(ledger, node) - due_ms;
+            let late_ms = ledger.monotonic_ms(node) - due_ms;
             if late_ms > TIMER_DELAY_MS_MAX && can_run_timers(ledger, node, tp, shard.leader_epoch) {
                 return fail!(
                     transaction(&id),
@@ -239,25 +239,20 @@ fn due_ms(ledger: &Ledger, node: BrokerId, metadata: &TransactionMetadata, elaps
         Empty | CompleteCommit | CompleteAbort => setting_ms(ledger, node, broker_keys::TRANSACTIONAL_ID_EXPIRATION_MS),
         PrepareCommit | PrepareAbort => return None,
     };
-    Some(monotonic_ms(ledger, node) + (period_ms - elapsed_ms).max(0))
+    Some(ledger.monotonic_ms(node) + (period_ms - elapsed_ms).max(0))
 }
 
 /// A broker distrusts a clock that has jumped, so its timers may be late for long after that fault.
 fn can_run_timers(ledger: &Ledger, node: BrokerId, tp: TopicPartition, leader_epoch: LeaderEpoch) -> bool {
     let state = ledger.metadata.image.partition(tp);
     let is_current = state.is_some_and(|state| state.leader == Some(node) && state.leader_epoch == leader_epoch);
-    let injected_at = ledger.faults.error_injected_at.unwrap_or(SimTime::START);
-    let undisturbed_since = ledger.availability().committing_since(tp).max(injected_at);
-    let has_true_clock = ledger.clocks.error(node, SimTime::START, ledger.now) == ClockError::default();
+    let undisturbed_since = ledger.undisturbed(SimTime::START).with_commits(tp).without_injected_errors().since;
+    let has_true_clock = !ledger.has_lost(&Entity::Node(node), Guarantee::TrueClocks);
     is_current && has_true_clock && undisturbed_since + TIMER_BACKOFF_MAX < ledger.now
 }
 
-fn monotonic_ms(ledger: &Ledger, node: BrokerId) -> i64 {
-    ledger.clocks.monotonic_ms(node, ledger.now)
-}
-
 pub(super) fn wall_clock(ledger: &Ledger, node: BrokerId) -> WallMillis {
-    WallMillis(ledger.setup.start_date_ms + ledger.clocks.wall_ms(node, ledger.now))
+    WallMillis(ledger.wall_ms(node))
 }
 
 pub(super) fn setting_ms(ledger: &Ledger, node: BrokerId, key: BrokerKey<Duration>) -> i64 {

@@ -4,7 +4,7 @@
 
 use super::{DueWork, config_span};
 use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
-use crate::ledger::{ServedRequest, is_in_progress};
+use crate::ledger::{Entity, Guarantee, ServedRequest, is_in_progress};
 use crate::time::SimTime;
 use broker_events::ShareEvent;
 use collections::{SortedMap, SortedSet};
@@ -167,7 +167,7 @@ impl CoordinatorLogs {
         for (tp, keys) in &self.share_keys {
             list_pruning(ledger, *tp, keys.len(), due);
         }
-        if ledger.clocks.are_exact() && !ledger.setup.has_service() {
+        if !ledger.has_lost(&Entity::Cluster, Guarantee::TrueClocks) && !ledger.setup.has_service() {
             list_transactional_ids(ledger, due);
             self.list_share_groups(ledger, due);
             self.list_streams_groups(ledger, due);
@@ -201,9 +201,8 @@ fn assignment_delay(ledger: &Ledger, node: BrokerId, group: &str) -> Duration {
 /// Lists work for the coordinator of a partition. A new coordinator may wait for `warm_up` before its timeout starts.
 fn add(ledger: &Ledger, tp: TopicPartition, work: CoordinatorWork, due: &mut DueWork) {
     let Some(leader) = ledger.metadata.image.partition(tp).and_then(|state| state.leader) else { return };
-    if !ledger.losses.has_loss(tp) {
-        let injected_at = ledger.faults.error_injected_at.unwrap_or(SimTime::START);
-        let since = ledger.availability().committing_since(tp).max(injected_at) + work.warm_up;
+    if !ledger.has_lost(&Entity::Partition(tp), Guarantee::WholePartition) {
+        let since = ledger.undisturbed(SimTime::START).with_commits(tp).without_injected_errors().since + work.warm_up;
         due.push((((leader, tp), work.what, work.position), since, work.timeout));
     }
 }

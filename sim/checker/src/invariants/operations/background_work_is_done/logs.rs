@@ -4,7 +4,7 @@
 use super::{DueWork, config_span, reconnection_time};
 use crate::event::{ClusterEvent, Inspection};
 use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
-use crate::ledger::Replica;
+use crate::ledger::{Entity, Guarantee, Replica};
 use crate::time::{SECOND, SimTime};
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
@@ -134,22 +134,22 @@ impl OpenLogs {
             else {
                 continue;
             };
-            let since = ledger.health.undisturbed_since(&[broker]).max(log.changed_at);
+            let since = ledger.undisturbed(log.changed_at).on(&[broker]).since;
             let mut add = |what, position: Offset, from: SimTime, timeout| {
                 due.push((((broker, tp), what, position.0), since.max(from), timeout));
             };
             let is_assigned = ledger.metadata.image.partition(tp).is_some_and(|state| state.replicas.contains(&broker));
             let Some(topic) = ledger.metadata.image.topic(tp.topic_id).filter(|_| is_assigned) else {
-                let since = ledger
-                    .availability()
-                    .deciding_since(&[broker], BrokerId(-1))
-                    .max(ledger.health.metadata_changed_at);
+                let since = ledger.undisturbed(since).with_quorum(&[broker], BrokerId::NONE).with_same_metadata().since;
                 add("removed its unassigned replica", Offset::ZERO, since, SECOND + reconnection_time(ledger));
                 continue;
             };
             let is_informed =
                 log.config.is_some() || ledger.metadata.image_of(broker).offset() == ledger.metadata.image.offset();
-            if !is_informed || !ledger.clocks.are_exact() || replica.log_start_offset >= replica.log_end_offset {
+            if !is_informed
+                || ledger.has_lost(&Entity::Cluster, Guarantee::TrueClocks)
+                || replica.log_start_offset >= replica.log_end_offset
+            {
                 continue;
             }
             let config = log
@@ -238,7 +238,10 @@ impl OpenLog {
 
     /// Returns the share of the closed and stable segments that is dirty, if there is any (`LogToClean`).
     fn dirty_ratio(&self, ledger: &Ledger, tp: TopicPartition, replica: &Replica, first_dirty: Offset) -> Option<f64> {
-        if self.segment_sizes.is_empty() || ledger.setup.has_service() || ledger.losses.has_loss(tp) {
+        if self.segment_sizes.is_empty()
+            || ledger.setup.has_service()
+            || ledger.has_lost(&Entity::Partition(tp), Guarantee::WholePartition)
+        {
             return None;
         }
         let stable = ledger.committed.get(tp)?.transactions.last_stable_offset(replica.high_watermark);
@@ -261,7 +264,7 @@ impl OpenLog {
 fn timestamp_lead(ledger: &Ledger, broker: BrokerId, tp: TopicPartition) -> Option<Duration> {
     let batch = ledger.nodes.replica(broker, tp)?.log.all().last()?;
     let timestamp_ms = ledger.written.get(tp, batch)?.header.max_timestamp.0;
-    let now_ms = ledger.setup.start_date_ms + ledger.clocks.wall_ms(broker, ledger.now);
+    let now_ms = ledger.wall_ms(broker);
     u64::try_from(timestamp_ms.saturating_sub(now_ms)).ok().map(config_span)
 }
 

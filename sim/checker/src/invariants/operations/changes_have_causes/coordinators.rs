@@ -6,6 +6,7 @@
 use super::config_span;
 use crate::event::Exchange;
 use crate::invariants::{AnyEvent, Failure, Ledger, ObservedEvent};
+use crate::ledger::{Entity, Guarantee};
 use crate::time::SimTime;
 use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
@@ -39,7 +40,9 @@ impl CoordinatorCauses {
             }
             AnyEvent::Replica(ReplicaEvent::GroupsWritten {
                 partition, leader_epoch, base_offset, records, ..
-            }) if ledger.groups.is_latest(*partition, *leader_epoch) && !ledger.losses.has_loss(*partition) => {
+            }) if ledger.groups.is_latest(*partition, *leader_epoch)
+                && !ledger.has_lost(&Entity::Partition(*partition), Guarantee::WholePartition) =>
+            {
                 let log = (observed.broker, *partition, *base_offset);
                 records.iter().find_map(|record| self.expired(ledger, log, record))
             }
@@ -49,7 +52,9 @@ impl CoordinatorCauses {
 
     /// Returns whether a period that began at a coordinator's timestamp is known not to have passed.
     fn is_early(&self, ledger: &Ledger, from: WallMillis, period_ms: u64) -> bool {
-        let Some((wall, at)) = self.timestamp.filter(|_| ledger.clocks.are_exact() && !ledger.setup.has_service())
+        let Some((wall, at)) = self
+            .timestamp
+            .filter(|_| !ledger.has_lost(&Entity::Cluster, Guarantee::TrueClocks) && !ledger.setup.has_service())
         else {
             return false;
         };
