@@ -83,6 +83,8 @@ pub struct RunOptions {
     pub canary: Option<String>,
     /// Whether to skip all invariants, in a run of which only the outcomes matter.
     pub unchecked: bool,
+    /// The only invariant to check, in a test that it catches a mutant which another one would report first.
+    pub only_invariant: Option<String>,
     /// The user's service, without which a scenario with a `service` workload cannot run.
     pub external: Option<Arc<dyn ServiceHarness>>,
     /// What the nodes' wall clocks read at the start, in milliseconds since the Unix epoch. The default derives from the
@@ -230,6 +232,9 @@ async fn play(
     cluster.shared().borrow_mut().on_violation = Some(Box::new(move |checker| kept.note(checker)));
     if options.unchecked {
         cluster.shared().borrow_mut().checker.disable_checks();
+    }
+    if let Some(name) = &options.only_invariant {
+        cluster.shared().borrow_mut().checker.retain(&|invariant| invariant.name == name);
     }
     if scenario.service().is_some() {
         cluster.shared().borrow_mut().checker.ledger.setup.untagged_topics = None;

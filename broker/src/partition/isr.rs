@@ -587,6 +587,7 @@ impl FollowerProgress {
     /// Returns whether the follower is at the log end, or was caught up within `lag_max` (`ReplicaState.isCaughtUp`).
     /// A follower whose required sync hangs is not at the end, or it would hold back the high watermark for ever.
     #[mutant("unsynced-follower-stays-in-isr", self.requires_sync => false)]
+    #[mutant("idle-follower-leaves-isr", follower.counted_to(self.requires_sync) == leader_end => false)]
     fn is_caught_up(&self, follower: &Follower, leader_end: Offset, now: MonotonicMillis) -> bool {
         follower.counted_to(self.requires_sync) == leader_end
             || follower.caught_up_at.is_some_and(|at| Duration::from_millis(now.since(at)) <= self.lag_max)

@@ -254,6 +254,18 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "fetch-omits-last-epoch",
+        source: "KIP-595",
+        about: "a follower does not send the leader epoch of its last batch, so it appends after records that have diverged",
+        expected: &[
+            "follower_log_is_leader_prefix",
+            "isr_covers_high_watermark",
+            "prefixes_agree",
+            "high_watermark_is_covered",
+        ],
+        seeds_max: 200,
+    },
+    Mutant {
         name: "one-step-back",
         source: "smoke",
         about: "a diverged follower truncates only one record per round trip",
@@ -292,6 +304,13 @@ pub const ALL: &[Mutant] = &[
         name: "slow-follower-stays-in-isr",
         source: "KAFKA-1546",
         about: "each fetch counts as caught up, so a follower that falls ever further behind stays in the ISR",
+        expected: &["failures_are_detected"],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "idle-follower-leaves-isr",
+        source: "Replica.isCaughtUp",
+        about: "a follower that has the whole log leaves the ISR, because its last fetch was long ago",
         expected: &["failures_are_detected"],
         seeds_max: 1000,
     },

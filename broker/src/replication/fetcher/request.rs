@@ -4,7 +4,9 @@ use crate::partition::position::FollowerPosition;
 use protocol::ids::{LeaderEpoch, TopicPartition};
 use protocol::internal::with_synced_offset;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use runtime::mutant;
 
+#[mutant("fetch-omits-last-epoch", position.last_fetched_epoch => None::<LeaderEpoch>)]
 pub(super) fn topics(named: &[(TopicPartition, FollowerPosition)], partition_bytes_max: i32) -> Vec<FetchTopic> {
     let mut topics: Vec<FetchTopic> = Vec::new();
     for (tp, position) in named {
