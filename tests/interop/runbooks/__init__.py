@@ -1,1 +1,1 @@
-"""Procedures from public runbooks, carried out on gregor or on Apache Kafka. docs/runbooks.md has the results."""
+"""Procedures from public runbooks, carried out on gregor or on Apache Kafka. README.md has the results."""

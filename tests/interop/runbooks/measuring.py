@@ -12,7 +12,7 @@ from .nodes import Gregor
 
 
 class Measurement(NamedTuple):
-    """docs/runbooks.md defines the values. `gregor cluster run` measures only the first two."""
+    """README.md defines the values. `gregor cluster run` measures only the first two."""
 
     lost: int
     outage_s: float

@@ -1,4 +1,4 @@
-"""The procedures. The first line of each docstring is its row in docs/runbooks.md.
+"""The procedures. The first line of each docstring is its row in README.md.
 
 A procedure is the same for gregor and for Kafka. Where its source is older than KRaft, it also formats new disks.
 """

@@ -1,4 +1,4 @@
-"""The stored measurements, and the table that docs/runbooks.md makes of them."""
+"""The stored measurements, and the table that README.md makes of them."""
 
 import json
 from pathlib import Path
@@ -7,7 +7,7 @@ from .measuring import Measurement
 from .procedures import RUNBOOKS
 
 HERE = Path(__file__).resolve().parent
-PAGE = HERE.parents[2] / "docs/runbooks.md"
+PAGE = HERE / "README.md"
 TABLE_START = "<!-- tests/interop/runbooks generates the text from here to the next comment. -->\n"
 TABLE_END = "<!-- The generated text ends here. -->\n"
 COLUMNS = {
