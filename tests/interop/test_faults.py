@@ -1,4 +1,4 @@
-"""librdkafka and the Java client observe each fault of the control API as docs/service-reference.md promises."""
+"""librdkafka and the Java client observe each fault of the control API as docs/testing-services.md promises."""
 
 import re
 import socket
@@ -13,7 +13,7 @@ import pytest
 from confluent_kafka.admin import AdminClient
 
 pytestmark = pytest.mark.faults
-REFERENCE = Path(__file__).resolve().parents[2] / "docs/service-reference.md"
+REFERENCE = Path(__file__).resolve().parents[2] / "docs/testing-services.md"
 #: The reference's table of errors: for each fault, what librdkafka and the Java client report.
 PROMISED = {
     fault: {"librdkafka": librdkafka, "java": java}
