@@ -1,4 +1,4 @@
-"""A search with default options finds the losses of docs/library-bugs.md, and names their causes."""
+"""A search with default options finds the losses of services/README.md, and names their causes."""
 
 import json
 import sys

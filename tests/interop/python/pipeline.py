@@ -36,7 +36,7 @@ RECORDS_PER_TRANSACTION = 10
 OPEN_FOR = 0.1
 #: `transaction.timeout.ms`, in seconds.
 TRANSACTION_TIMEOUT = 15
-#: The clients that can hang forever when a coordinator dies, because of bugs of their own (see docs/interop.md).
+#: The clients that can hang forever when a coordinator dies, because of bugs of their own (see docs/client-libraries.md).
 HANGING_CLIENTS = {"confluent", "kafka-python"}
 
 
