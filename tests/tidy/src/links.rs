@@ -4,6 +4,9 @@ use crate::repository::{Files, assert_none, exists, files_of, read_all, regex};
 use collections::SortedSet;
 
 const CONTENTS: &str = "docs/SUMMARY.md";
+/// The last section of this page lists the pages that are not in the manual. `packaging/book` adds them to the book.
+const CONTRIBUTING: &str = "CONTRIBUTING.md";
+const CONTRIBUTOR_PAGES: &str = "## Pages for contributors";
 
 struct Link {
     /// The path from the root of the repository.
@@ -56,6 +59,9 @@ fn anchors(page: &str) -> Vec<String> {
 fn book_problems(pages: &Files) -> Vec<String> {
     let mut chapters: SortedSet<String> = links(CONTENTS, &pages[CONTENTS]).into_iter().map(|link| link.file).collect();
     chapters.insert(CONTENTS.to_owned());
+    if let Some((_, list)) = pages.get(CONTRIBUTING).and_then(|page| page.split_once(CONTRIBUTOR_PAGES)) {
+        chapters.extend(links(CONTRIBUTING, list).into_iter().map(|link| link.file));
+    }
 
     let mut problems = Vec::new();
     for (path, page) in pages {

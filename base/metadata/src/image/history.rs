@@ -7,7 +7,7 @@
 //!
 //! A broker sends its offset and term id when it fetches metadata and when it registers. If the controllers do not have
 //! that position, they were restored: the broker restarts, and `controller/src/control/partitions/restore.rs` puts
-//! every partition into unclean recovery. `docs/upgrading.md` has the procedures.
+//! every partition into unclean recovery. `docs/backup.md` has the procedures.
 
 use super::Image;
 use protocol::ids::{MetadataOffset, TermId};

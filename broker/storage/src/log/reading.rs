@@ -4,6 +4,9 @@
 //! against the neighbouring batches, the gap index and the leader epoch cache. Data that this process wrote recently is
 //! not verified. Kafka sends what it reads, and leaves the check to the receiver. `docs/failures.md`
 //! describes how the broker handles corruption.
+//!
+//! Older data is verified at each read, because Linux can evict a page and read it from the device again without notice.
+//! The bytes are copied for that, and not mapped: with `mmap`, a read error would kill the process.
 
 use super::Log;
 use crate::{

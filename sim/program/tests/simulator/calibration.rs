@@ -1,5 +1,5 @@
 //! Holds the simulator to the outcomes that `make calibrate` has measured on Apache Kafka, and checks the tables of
-//! `docs/kafka-comparison.md`. `GREGOR_BLESS=1` regenerates the tables, but accepts no new difference from Kafka.
+//! `tests/calibration/results.md`. `GREGOR_BLESS=1` regenerates the tables, but accepts no new difference from Kafka.
 
 use collections::{SortedMap, SortedSet};
 use history::outcomes::{OutcomeName, Outcomes};
@@ -12,7 +12,7 @@ use sim::{
 use std::{env, fs};
 
 const FOLDER: &str = "../../tests/calibration";
-const PAGE: &str = "../../docs/kafka-comparison.md";
+const PAGE: &str = "../../tests/calibration/results.md";
 const START: &str = "<!-- `make bless` generates the text from here to the next comment. -->\n";
 const END: &str = "<!-- The generated text ends here. -->\n";
 /// The outcomes that have a column of their own, each with its heading.
@@ -186,7 +186,7 @@ impl Table {
                 compared.extend([OutcomeName::Rebalances, OutcomeName::Reprocessed]);
             }
             rows.push(Comparison {
-                label: format!("[{}](../tests/calibration/{name}.toml)", scenario.title),
+                label: format!("[{}]({name}.toml)", scenario.title),
                 compared,
                 simulated: simulate(&name, &scenario),
                 measured: on_kafka.outcomes,
@@ -228,8 +228,7 @@ impl Table {
             rows.push(Comparison { name, label, compared, simulated, measured: *measured });
         }
 
-        let source =
-            format!("[The scenario](../tests/calibration/{name}.toml) ran on Apache Kafka {}.", on_kafka.kafka);
+        let source = format!("[The scenario]({name}.toml) ran on Apache Kafka {}.", on_kafka.kafka);
         let heading = format!("Libraries: {}", scenario.title);
         Self { heading, source, subject: "Library", columns: FAILURE_COLUMNS, rows }
     }
@@ -295,7 +294,7 @@ mod slow {
         if env::var_os("GREGOR_BLESS").is_some() {
             return fs::write(PAGE, generated).unwrap();
         }
-        assert!(page == generated, "docs/kafka-comparison.md does not match the runs: run `make bless`, and review it");
+        assert!(page == generated, "{PAGE} does not match the runs: run `make bless`, and review it");
     }
 }
 

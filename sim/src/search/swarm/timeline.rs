@@ -278,7 +278,7 @@ impl StepDraw<'_> {
 }
 
 /// Restricts a scenario with a restore to what the procedure guarantees. A restore undoes admin operations since the
-/// backup, and preserves all records only if the brokers are reachable afterwards (docs/upgrading.md). The scenario
+/// backup, and preserves all records only if the brokers are reachable afterwards (docs/backup.md). The scenario
 /// therefore keeps only some faults: between the backup and the restore, or postponed until well after it.
 fn restrict_for_restore(scenario: &mut Scenario) {
     let restores = scenario.timeline.iter().filter(|step| step.fault == Some(FaultKind::RestoreQuorum));

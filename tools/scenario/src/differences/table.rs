@@ -749,7 +749,7 @@ pub(super) const ALL: &[Difference] = &[
         kafka: "can run out of request handler threads, which delays all requests",
         treatment: Varies { when: &[Fault(&[FaultKind::DiskSlow])], outcomes: AVAILABILITY },
     },
-    // Measured: docs/kafka-comparison.md.
+    // Measured: tests/calibration/results.md.
     Difference {
         subject: "CPU time and the heap",
         gregor: "takes no time to compute, and has no limit on memory",

@@ -97,12 +97,11 @@ mod tests {
     }
 
     #[test]
-    fn each_guide_has_a_row_for_each_node_fault() {
-        for path in ["docs/getting-started.md", "docs/service-reference.md", "docs/verifying.md"] {
-            let page = read(path);
-            for name in NodeFault::ALL.map(NodeFault::name) {
-                assert!(page.contains(&format!("\n| `{name}")), "{path} has no row for {name}");
-            }
+    fn guide_has_a_row_for_each_node_fault() {
+        let path = "docs/testing-services.md";
+        let page = read(path);
+        for name in NodeFault::ALL.map(NodeFault::name) {
+            assert!(page.contains(&format!("\n| `{name}")), "{path} has no row for {name}");
         }
     }
 }
