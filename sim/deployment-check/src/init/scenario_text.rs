@@ -168,10 +168,12 @@ fn render(scenario: &Scenario, notes: Vec<String>) -> StarterScenario {
          # Each seed is one run, with other message delays and replica placements. A seed always gives the same run.\n\
          seeds = [1, 2, 3]\n\n{}{}\n\
          # `gregor sim list` shows the faults. A step that does not happen fails the run.\n\
-         [[timeline]]\nat = \"5s\"\nfault = \"kill\"\n\
+         [[timeline]]\nname = \"crash\"\nat = \"5s\"\nfault = \"kill\"\n\
          # Or 2, [1, 2], \"all\", \"rack NAME\", \"follower of {first}-0\", \"active controller\".\n\
          node = \"leader of {first}-0\"\nduration = \"{down}s\"\n\n\
          # [[timeline]]\n# at = \"{second}s\"\n{other_fault}\n# duration = \"15s\"\n\n\
+         # What must be true of the cluster, and when. There are also `always`, `never` and `that`.\n\
+         [[assert]]\neventually = \"isr({first}-0) contains node of crash\"\nfrom = \"end of crash\"\nwithin = \"20s\"\n\n\
          # The run fails if an outcome differs. Write a value, {{ min = .., max = .. }} or \"any\".\n\
          [expect]\nlost = 0\nduplicated = 0\n# {reason}\nwrite_outage = {{ max = \"{outage}s\" }}\n\n\
          # Compare settings: each combination runs on the same seeds.\n\

@@ -9,7 +9,7 @@ use history::outcomes::OutcomeName;
 use sim::{
     loading,
     recording::{filter::RunFilter, names::HostNames},
-    run::{self, RunOptions},
+    run::RunOptions,
     scenario::{Scenario, Variant},
 };
 use std::{
