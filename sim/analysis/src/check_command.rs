@@ -1,7 +1,11 @@
 //! Executes the commands of a scenario's assertions, which read the [history](crate::run_history) of a run.
 
 use crate::{batch::driver::PROCESS_FAILURE, failure, run_history};
-use runtime::{task::block_on_real, time};
+use runtime::{
+    task::{TerminationSignals, block_on_real},
+    time,
+};
+use rustix::process::{Pid, Signal, kill_process_group};
 use scenario::{
     FailureKind, RunFailure, Scenario, TimeSpan,
     assertion::{Assertion, AssertionResult, AssertionVerdict},
@@ -12,6 +16,7 @@ use sim::{
 };
 use std::{
     io::{self, Read, Seek, SeekFrom, Write},
+    os::unix::process::CommandExt,
     path::Path,
     process::{Child, Command, ExitStatus},
     time::Duration,
@@ -84,8 +89,10 @@ impl EndedCommand {
         let said = |silent: &str| last_line.map_or(silent.to_owned(), String::clone);
         (result.verdict, result.observed) = match self.status.map(|status| (status.code(), status)) {
             Err(limit) => broken(format!("it was killed after {}, which 'timeout' can raise", TimeSpan(limit))),
-            // Otherwise a script that waits for a file name, or that is empty, would pass every run.
-            Ok((Some(0), _)) if !self.has_read => broken("it has not read the history on its standard input".into()),
+            // Otherwise an empty script would pass every run, and one that lacks a module would fail it.
+            Ok((Some(0 | 1), _)) if !self.has_read => {
+                broken("it has not read the history on its standard input".into())
+            }
             Ok((Some(0), _)) => (AssertionVerdict::Passed, said("passed")),
             Ok((Some(1), _)) => (AssertionVerdict::Failed, said("it exited with 1, and printed nothing")),
             Ok((_, status)) => broken(format!("it ended with {status}, where 0 passes and 1 fails")),
@@ -98,7 +105,7 @@ fn execute(assertion: &Assertion, history: &[u8]) -> io::Result<EndedCommand> {
     let (mut unread, mut input) = io::pipe()?;
     let mut output = tempfile::tempfile()?;
     let mut command = Command::new(&assertion.command[0]);
-    command.args(&assertion.command[1..]).current_dir(directory(assertion));
+    command.args(&assertion.command[1..]).current_dir(directory(assertion)).process_group(0);
     let mut child =
         command.stdin(unread.try_clone()?).stdout(output.try_clone()?).stderr(output.try_clone()?).spawn()?;
 
@@ -115,18 +122,29 @@ fn execute(assertion: &Assertion, history: &[u8]) -> io::Result<EndedCommand> {
     Ok(EndedCommand { status: status?, has_read: unread_bytes? < history.len() as u64, output: last_lines(&tail) })
 }
 
+/// Waits for the command, and kills all processes that it leaves. In its own process group, it gets no Ctrl-C.
 fn wait(child: &mut Child, limit: Duration) -> io::Result<Result<ExitStatus, Duration>> {
-    block_on_real(async {
-        let started_at = time::now();
-        while started_at.elapsed() < limit {
-            if let Some(status) = child.try_wait()? {
-                return Ok(Ok(status));
+    let group = Pid::from_child(child);
+    let status = block_on_real(async {
+        let signals = TerminationSignals::install()?;
+        let exit = async {
+            loop {
+                if let Some(status) = child.try_wait()? {
+                    return Ok(status);
+                }
+                time::sleep(POLL_INTERVAL).await;
             }
-            time::sleep(POLL_INTERVAL).await;
+        };
+        runtime::select! {
+            () = signals.received() => Err(io::Error::from(io::ErrorKind::Interrupted)),
+            () = time::sleep(limit) => Ok(Err(limit)),
+            status = exit => status.map(Ok),
         }
-        child.kill()?;
-        child.wait().map(|_| Err(limit))
-    })
+    });
+    // This fails if no process is left.
+    kill_process_group(group, Signal::KILL).ok();
+    child.wait()?;
+    status
 }
 
 /// Returns the last lines that are not blank, without the characters that control a terminal.
@@ -148,7 +166,8 @@ mod tests {
         for (script, verdict, observed) in [
             ("wc -l | tr -d ' '", Passed, "100000"),
             ("head -n 1 >/dev/null", Passed, "passed"),
-            ("echo first; echo billed twice >&2; exit 1", Failed, "billed twice"),
+            ("exit 1", NotRun, "it has not read the history"),
+            ("head -n 1; echo billed twice >&2; exit 1", Failed, "billed twice"),
             ("true", NotRun, "it has not read the history"),
             ("cat >/dev/null; echo no module; exit 2", NotRun, "exit status: 2, where 0 passes and 1 fails: no module"),
             ("kill -9 $$", NotRun, "signal: 9"),

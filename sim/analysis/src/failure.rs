@@ -63,13 +63,16 @@ pub fn failed_assertion<'a>(scenario: &'a Scenario, outcome: &RunOutcome) -> Opt
 }
 
 /// Returns the findings that explain why a run has failed: those of its missed expectations, and those that have the
-/// same causes as its failed assertion and have begun before it failed.
+/// same causes as its failed assertion, concern its partition, and have begun before it failed.
 pub fn causes<'a>(scenario: &Scenario, outcome: &'a RunOutcome) -> Vec<&'a Finding> {
     let failure = outcome.failure.as_ref().filter(|failure| failure.kind == FailureKind::Expectation);
     let related = failed_assertion(scenario, outcome).map(Assertion::related_outcomes).unwrap_or_default();
+    let subject =
+        outcome.subject.as_ref().filter(|subject| subject.groups.is_empty() && !subject.partitions.is_empty());
     let explains = |finding: &&Finding| {
+        let is_elsewhere = subject.is_some_and(|subject| !subject.partitions.contains(&finding.partition));
         let is_earlier = failure.is_some_and(|failure| finding.from_seconds <= failure.at_seconds);
-        is_missed(outcome, finding) || (is_earlier && related.contains(&finding.outcome))
+        is_missed(outcome, finding) || (is_earlier && !is_elsewhere && related.contains(&finding.outcome))
     };
     outcome.findings.iter().filter(explains).collect()
 }

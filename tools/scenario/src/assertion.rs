@@ -109,7 +109,11 @@ impl Assertion {
     /// Returns whether the assertion means the same under any faults, because it names no time and no step.
     pub fn fits_any_timeline(&self) -> bool {
         let names_step = self.measures().any(|measure| matches!(measure, Measure::Struck(_)));
-        self.moments().next().is_none() && self.within.is_none() && self.eventually.is_none() && !names_step
+        let has_own_start = self.from.is_some() || self.within.is_none();
+        self.moments().all(|(_, moment)| moment.condition().is_some())
+            && has_own_start
+            && !self.is_due_at_end()
+            && !names_step
     }
 
     /// Returns whether its deadline is the end of the timeline.
@@ -269,7 +273,8 @@ impl Scenario {
             if end > self.duration {
                 return Err(at("until")(too_late("the end of the window", end)));
             }
-            if until.is_fixed(self) && end <= earliest {
+            let keeps_distance = start.is_some_and(|start| start.step().is_some() && start.step() == until.step());
+            if (until.is_fixed(self) || (keeps_distance && until.has_fixed_delay(self))) && end <= earliest {
                 return Err(at("until")(format!("the window is empty: it ends at {end}, and starts at {earliest}")));
             }
         }

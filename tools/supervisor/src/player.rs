@@ -167,7 +167,9 @@ impl Player {
     /// Shows the assertions the steps since the last call, and the current values.
     fn evaluate(&mut self, monitor: &mut AssertionMonitor) {
         self.schedule.take_step_events().iter().for_each(|event| monitor.on_step(event));
-        monitor.observe(now(), ValueChange::Any, &|measure| self.setup.measure(measure));
+        let (at, measurer) = (now(), |measure: &Measure| self.setup.measure(measure));
+        monitor.pass_time(at, &measurer);
+        monitor.observe(at, ValueChange::Any, &measurer);
     }
 
     fn note_action(&mut self, step: usize, nodes: &[i32]) {

@@ -136,7 +136,8 @@ class Plot {
   layOut(view, left, rightMargin) {
     Object.assign(this, { view, left, width: this.parent.clientWidth, labels: [], hints: [] });
     this.right = this.width - rightMargin;
-    const names = ["card", "text", "muted", "border", "grid", "bad", "fault", "fault-fill", "acknowledged", "consumed"];
+    const names = ["card", "text", "muted", "border", "grid", "good", "bad", "fault", "fault-fill"];
+    names.push("acknowledged", "consumed");
     this.colours = Object.fromEntries(names.map((name) => [name, themeColour(name)]));
     this.fontFamily = getComputedStyle(this.parent).fontFamily;
   }

@@ -200,7 +200,8 @@ class Timeline {
       most = Math.max(most, (counts[column] = (counts[column] ?? 0) + count));
     };
     const columnOf = (at) => Math.floor(plot.x(clamp(at, view.from, view.to)) / 3);
-    if (visible.length <= Timeline.ARROWS_MAX) visible.forEach((it) => this.drawArrow(it, visible.length < 60));
+    const isNear = !detail || view.to - view.from < 3 * (detail.to - detail.from);
+    if (isNear && visible.length <= Timeline.ARROWS_MAX) visible.forEach((it) => this.drawArrow(it, visible.length < 60));
     else visible.forEach(([at, from]) => add(from, columnOf(at), 1));
 
     const columnTime = plot.timeAt(3) - plot.timeAt(0);

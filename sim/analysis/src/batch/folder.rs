@@ -208,10 +208,10 @@ fn unreadable(folder: &Path, file: &str, error: &serde_json::Error) -> BatchErro
         Some(commit) => format!("build gregor from commit {commit}"),
         None => "use that build".to_owned(),
     };
-    let scenario = quoted(&folder.join(SCENARIO).to_string_lossy());
+    let run = quoted(&(if file == RUN { folder.join(SCENARIO) } else { folder.to_owned() }).to_string_lossy());
     BatchError::Usage(format!(
         "{} is from build {build}, and build {} cannot read it: {use_that_build}, or write `gregor sim replay \
-         {scenario}`, whose run may differ",
+         {run}`, whose run may differ",
         folder.display(),
         built_in::code_version()
     ))

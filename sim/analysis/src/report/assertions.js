@@ -17,7 +17,7 @@ class AssertionsChart {
 
   draw() {
     const { plot, assertions } = this;
-    plot.layOut(this.view, 76, 136);
+    plot.layOut(this.view, 76, 160);
     const bottom = assertions.length * AssertionsChart.ROW;
     plot.clear(bottom + 24);
     plot.timeAxis(0, bottom, bottom + 13);
@@ -30,7 +30,8 @@ class AssertionsChart {
   drawLane({ assertion, verdict, observed, at, windows, met }, top) {
     const { plot } = this;
     const { good, bad, muted, card } = plot.colours;
-    const [status, tone] = { passed: ["ok", good], not_run: ["not run", muted] }[verdict] ?? ["FAIL", bad];
+    const statuses = { passed: ["ok", good], not_run: ["not run", muted], unused: ["unused", muted] };
+    const [status, tone] = statuses[verdict] ?? ["FAIL", bad];
     plot.label(status, plot.left - 16, top + 11, { colour: tone, weight: 600, align: "right" });
     const text = `${assertion}: ${observed}`;
     plot.label(plot.fit(text, plot.width - plot.left), plot.left, top + 11);

@@ -25,7 +25,7 @@ class DelayChart {
 
   draw() {
     const { plot, series } = this;
-    plot.layOut(this.view, 76, 136);
+    plot.layOut(this.view, 76, 160);
     plot.clear(DelayChart.HEIGHT);
     const [top, bottom] = [10, plot.height - 24];
     const { ticks, share } = this.scale(Math.max(...series.map(([, , points]) => DelayChart.most(points))));

@@ -175,7 +175,7 @@ class OwnersChart {
 
   draw() {
     const { plot, group, rows } = this;
-    plot.layOut(this.view, 76, 136);
+    plot.layOut(this.view, 76, 160);
     const nameWidth = rows.reduce((most, row) => Math.max(most, plot.measure(row.name, { size: 11 })), 0);
     plot.left = clamp(nameWidth + 12, 76, plot.width / 4);
 

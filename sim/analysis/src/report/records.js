@@ -31,7 +31,7 @@ class RecordsChart {
 
   draw() {
     const { plot, recording, focus } = this;
-    plot.layOut(this.view, 76, 136);
+    plot.layOut(this.view, 76, 160);
     const bars = this.faultBars();
     // The chart takes what is left of the first screen.
     const room = innerHeight - (plot.parent.getBoundingClientRect().top + scrollY) - 66;

@@ -116,7 +116,7 @@ fn state_has_open_transactions_and_share_partitions() {
         let state = |tenths| SelectedState::at(&outcome.recorded, f64::from(tenths) / 10.0, &RunFilter::default());
         (50..90).any(|tenths| state(tenths).unwrap().text().replace('\n', " ").contains(text))
     };
-    assert!(has(&with_workload("{ kind = 'transaction', topic = 'orders' }"), "Open transactions: "));
+    assert!(has(&with_workload("{ kind = 'transact', topic = 'orders' }"), "Open transactions: "));
     assert!(has(&with_workload("{ kind = 'share', topic = 'orders' }"), " acquired"));
 }
 

@@ -210,13 +210,16 @@ impl BatchArgs {
         if misses_coverage {
             report.problems.push("the search missed a coverage point".into());
         }
-        files.write(&report)?;
+        let unused = report.unused_assertions();
+        report.problems.extend(unused.clone());
         self.print(&report, coverage.as_ref(), growth.as_ref(), spec.prints_hashes)?;
         for problem in &report.problems {
             self.print_status(problem);
         }
+        // The results are printed first, because the disk may be full.
+        files.write(&report)?;
         Ok(match exit_code(&report.runs) {
-            0 if count < required => EXIT_INCONCLUSIVE,
+            0 if count < required || !unused.is_empty() => EXIT_INCONCLUSIVE,
             0 if misses_coverage => EXIT_COVERAGE_MISSED,
             code => code,
         })

@@ -18,6 +18,7 @@ use sim::{
     run::describe_checks,
     scenario::{
         advice::{ConfigChange, Trial},
+        assertion::AssertionVerdict,
         fault::FaultKind,
     },
     search::token::{ReplayToken, SWARM},
@@ -416,6 +417,25 @@ impl<'a> BatchReport<'a> {
         sentences.iter().rev().map(scoped).collect()
     }
 
+    /// Returns a sentence for each assertion that no run of its variant has evaluated, because the faults were random.
+    pub fn unused_assertions(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        for runs in self.variants() {
+            let results =
+                Vec::from_iter(runs.iter().map(|run| &run.done.outcome.assertions).filter(|all| !all.is_empty()));
+            for (index, result) in results.first().into_iter().copied().flatten().enumerate() {
+                if results.iter().all(|all| all[index].verdict == AssertionVerdict::Unused) {
+                    sentences.push(format!(
+                        "no run of {} has evaluated '{}': run more seeds",
+                        runs[0].name(),
+                        result.assertion
+                    ));
+                }
+            }
+        }
+        sentences
+    }
+
     /// Returns a sentence for each matrix whose variants all show the same results.
     fn equal_variants(&self) -> Vec<String> {
         let shown = |run: &FinishedRun<'_>| {
@@ -521,7 +541,8 @@ impl<'a> BatchReport<'a> {
         let is_named = !names.is_empty() && self.runs.iter().any(|run| run.name() != names[0]);
         let names = if is_named { format!(" ({})", listed(names)) } else { String::new() };
         let passed = with_status(&self.runs, results::OK);
-        format!("{passed} passed, {} failed{names}{inconclusive}, {faults} injected", failed(&self.runs))
+        let runs = counted(self.runs.len(), "run");
+        format!("{runs}, {passed} passed, {} failed{names}{inconclusive}, {faults} injected", failed(&self.runs))
     }
 
     /// Formats the results for a terminal.

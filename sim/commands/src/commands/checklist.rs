@@ -96,14 +96,16 @@ pub fn of_assertions(runs: &[(u64, &RunOutcome)]) -> Vec<CheckedItem> {
     let item = |index: usize| {
         let results = runs.iter().filter_map(|(seed, outcome)| Some((*seed, outcome.assertions.get(index)?)));
         let badness = |(_, result): &(u64, &AssertionResult)| {
-            (result.has_failed(), result.verdict == AssertionVerdict::NotRun, result.took_seconds.map(f64::to_bits))
+            let is = |verdict| result.verdict == verdict;
+            let took = result.took_seconds.map(f64::to_bits);
+            (result.has_failed(), is(AssertionVerdict::NotRun), !is(AssertionVerdict::Unused), took)
         };
         // Of equal results, this takes the first.
         let (seed, result) = results.rev().max_by_key(badness)?;
         let (status, seed) = match result.verdict {
             AssertionVerdict::Passed => (OK, String::new()),
             AssertionVerdict::Failed | AssertionVerdict::NotEvaluated => (FAIL, with_seed(seed, runs)),
-            AssertionVerdict::NotRun => ("?", with_seed(seed, runs)),
+            AssertionVerdict::NotRun | AssertionVerdict::Unused => ("?", with_seed(seed, runs)),
         };
         Some(CheckedItem { status, text: format!("{result}{seed}") })
     };

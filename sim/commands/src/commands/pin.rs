@@ -82,6 +82,7 @@ impl PinArgs {
         }
         let run = self.run.locate()?;
         let has_changed_files = run.check_files()?;
+        run.announce_commands();
         let mut jobs = vec![SimJob { mutant: None, ..run.job.clone() }, run.job.clone()];
         jobs.dedup();
         let mut ran = runner::execute("pin", JobPlan::new(jobs, parallel(None)))?;

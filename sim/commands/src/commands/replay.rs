@@ -154,6 +154,14 @@ impl LocatedRun {
         Ok(!files.changed.is_empty())
     }
 
+    /// Names on standard error each command that a run directory's scenario is about to execute.
+    pub fn announce_commands(&self) {
+        let commands = self.variant.scenario.assertions.iter().filter(|assertion| !assertion.command.is_empty());
+        for assertion in commands.filter(|_| self.recorded_hash.is_some()) {
+            eprintln!("note: this executes the run's {assertion}");
+        }
+    }
+
     /// Writes a scenario that derives from the run's to `path`, so that it follows the same properties files. Returns
     /// it as it loads from there.
     pub async fn save(&self, scenario: &Scenario, path: &Path, heading: &str) -> Result<Scenario, CliError> {

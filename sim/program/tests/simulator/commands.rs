@@ -17,28 +17,28 @@ matrix = { "producer.acks" = [1, "all"] }
 "#;
 
 /// A user's working directory.
-struct Project(TempDir);
+pub struct Project(TempDir);
 
 impl Project {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let project = Self(tempfile::tempdir().expect("the directory is created"));
         project.write("ci/orders.toml", ISOLATED_LEADER);
         project.write("ci/producer.properties", "bootstrap.servers=kafka:9092\nlinger.ms=5\n");
         project
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub fn write(&self, name: &str, text: &str) {
         let path = self.0.path().join(name);
         fs::create_dir_all(path.parent().expect("the path has a parent")).expect("the directory is created");
         fs::write(path, text).expect("the file is written");
     }
 
-    fn read(&self, name: &str) -> String {
+    pub fn read(&self, name: &str) -> String {
         fs::read_to_string(self.0.path().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
     }
 
     /// Runs `gregor sim`, checks its exit code, and returns its standard output and standard error.
-    fn sim(&self, arguments: &str, code: i32) -> (String, String) {
+    pub fn sim(&self, arguments: &str, code: i32) -> (String, String) {
         self.sim_in(".", arguments, code)
     }
 

@@ -3,6 +3,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "these tests use real files and processes")]
 
+mod assertions;
 mod calibration;
 mod check;
 mod commands;

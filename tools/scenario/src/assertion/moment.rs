@@ -96,17 +96,23 @@ impl Moment {
         Ok(TimeSpan(time.saturating_add(delay.0)))
     }
 
+    pub(super) fn step(&self) -> Option<&str> {
+        if let Self::Step { name, .. } = self { Some(name) } else { None }
+    }
+
+    /// Returns whether the moment comes a known time after the start of its step.
+    pub(super) fn has_fixed_delay(&self, scenario: &Scenario) -> bool {
+        let Self::Step { name, is_end, .. } = self else { return false };
+        scenario.named_step(name).is_ok_and(|step| {
+            !(*is_end && (step.until.is_some() || step.duration.is_none() || step.fault == Some(FaultKind::Deploy)))
+        })
+    }
+
     /// Returns whether the moment comes only once, at its [`Self::earliest`] time.
     pub(super) fn is_fixed(&self, scenario: &Scenario) -> bool {
-        match self {
-            Self::Time(_) => true,
-            Self::When(_) => false,
-            Self::Step { name, is_end, .. } => scenario.named_step(name).is_ok_and(|step| {
-                let takes_its_time =
-                    step.until.is_some() || step.duration.is_none() || step.fault == Some(FaultKind::Deploy);
-                step.when.is_none() && step.every.is_none() && !(*is_end && takes_its_time)
-            }),
-        }
+        let happens_once =
+            |name| scenario.named_step(name).is_ok_and(|step| step.when.is_none() && step.every.is_none());
+        matches!(self, Self::Time(_)) || (self.step().is_some_and(happens_once) && self.has_fixed_delay(scenario))
     }
 
     /// Returns whether the moment is that of a step which repeats until the timeline ends.

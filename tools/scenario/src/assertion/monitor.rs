@@ -118,6 +118,8 @@ struct WatchedAssertion {
     assertion: Assertion,
     began_at: u64,
     skew: u64,
+    /// Whether the faults are random, so that a run need not have a window.
+    is_optional: bool,
     follows_records: bool,
     /// Whether the start and the end of the window are steps that repeat.
     repeats: (bool, bool),
@@ -155,6 +157,7 @@ impl WatchedAssertion {
             assertion: assertion.clone(),
             began_at,
             skew,
+            is_optional: scenario.may_skip_any_step(),
             follows_records: assertion.measures().any(Measure::follows_records),
             repeats: (repeats(start), repeats(assertion.until.as_ref())),
             watch: ConditionWatch::new(condition.clone(), quantifier),
@@ -250,23 +253,31 @@ impl WatchedAssertion {
 
     fn observe(&mut self, now: u64, measurer: Measurer<'_>) {
         self.close_where(now, measurer, |window| window.until.as_mut().is_some_and(|it| it.evaluate(measurer).holds));
+        let starts = self.starts_to_hold(measurer);
+        if starts && self.has_deadline() {
+            // Otherwise the deadline of one rebalance would fall into the next.
+            self.close_where(now, measurer, |window| window.met_since.is_some());
+        }
         for window in &mut self.windows {
             window.evaluate(now, &self.assertion, measurer);
         }
-
-        if let Some((opener, has_held)) = &mut self.opener {
-            let holds = opener.evaluate(measurer).holds;
-            let starts = holds && !*has_held;
-            *has_held = holds;
-            if starts && opener.condition.is_relative() {
-                opener.restart();
-                *has_held = opener.evaluate(measurer).holds;
-            }
-            if starts {
-                self.open(now, measurer);
-            }
+        if starts {
+            self.open(now, measurer);
         }
         self.follow_lane(now, measurer);
+    }
+
+    /// Returns whether the condition that opens a window holds now, and did not before.
+    fn starts_to_hold(&mut self, measurer: Measurer<'_>) -> bool {
+        let Some((opener, has_held)) = &mut self.opener else { return false };
+        let holds = opener.evaluate(measurer).holds;
+        let starts = holds && !*has_held;
+        *has_held = holds;
+        if starts && opener.condition.is_relative() {
+            opener.restart();
+            *has_held = opener.evaluate(measurer).holds;
+        }
+        starts
     }
 
     /// Notes whether the condition is as required. One that counts from the start of a window is so only in a window.
@@ -297,8 +308,10 @@ impl WatchedAssertion {
             return;
         }
         for mut window in closed {
-            if window.until.is_some() {
-                window.breach.take_if(|breach| breach.at + self.skew > at);
+            let is_doubtful =
+                window.until.is_some() && window.breach.take_if(|breach| breach.at + self.skew > at).is_some();
+            if is_doubtful && window.opened_at + self.skew > at {
+                window.missing = Some("polling could not order the changes".into());
             }
             self.judge(window, at, measurer);
         }
@@ -356,7 +369,7 @@ impl WatchedAssertion {
             };
             // The last of several windows is cut short by design if its step repeats, and shows no harm if it is met.
             self.result.lane.windows.push((self.seconds(window.opened_at), self.seconds(now)));
-            if self.judged == 0 || !(self.repeats.0 || window.met_since.is_some()) {
+            if self.judged == 0 || !(self.repeats.0 || self.is_optional || window.met_since.is_some()) {
                 let end = self.seconds(ends_at);
                 cut_short = Some(format!("its window ends at {end:.1} s, after the timeline: raise 'duration'"));
             }
@@ -368,25 +381,33 @@ impl WatchedAssertion {
 
         let never_opened = || match self.start() {
             Some(Moment::When(condition)) => format!("its window never opened, because '{condition}' never held"),
-            Some(moment) => format!("its window never opened, because the timeline ended before '{moment}'"),
+            Some(moment) => format!("its window never opened, because '{moment}' did not happen in the timeline"),
             None => "its window never opened".to_owned(),
         };
         let unjudged = (self.judged == 0).then(|| self.unjudged.clone().unwrap_or_else(never_opened));
         match cut_short.or(unjudged) {
             Some(reason) => {
-                self.result.verdict = AssertionVerdict::NotEvaluated;
+                self.result.verdict =
+                    if self.is_optional { AssertionVerdict::Unused } else { AssertionVerdict::NotEvaluated };
                 self.result.observed = format!("not evaluated: {reason}");
             }
-            None => self.result.observed = self.describe_pass(),
+            None => self.result.observed = self.describe_pass(now),
         }
     }
 
-    fn describe_pass(&self) -> String {
+    fn describe_pass(&self, now: u64) -> String {
         let windows = &self.result.lane.windows;
         let (from, to) = windows[0];
         let times = if self.judged > 1 { format!(" in {} windows", self.judged) } else { String::new() };
         match self.result.took_seconds {
-            Some(0.0) => format!("held all the time{times}"),
+            Some(0.0) => {
+                // A cluster notices many faults only after a timeout, which may be longer than the window.
+                let (end, last) = (windows[windows.len() - 1].1, self.seconds(now));
+                let lapse =
+                    self.result.lane.met.iter().map(|(_, until)| *until).find(|until| (end..last).contains(until));
+                let lapse = lapse.map_or(String::new(), |at| format!(". It stopped holding only later, at {at:.1} s"));
+                format!("held from the start{times}, so nothing had to recover{lapse}")
+            }
             Some(took) if self.judged > 1 => format!("held after at most {took:.1} s{times}"),
             Some(took) => format!("held after {took:.1} s"),
             None if self.judged > 1 => format!("held{times}"),

@@ -14,6 +14,8 @@ pub enum AssertionVerdict {
     Failed,
     /// Its window never opened or was cut short, or its subject never existed. That fails the run too.
     NotEvaluated,
+    /// The same in a run with random faults, which need not bring about its window. One run of the sweep must.
+    Unused,
     /// Its command has not been executed, so the run is inconclusive.
     #[default]
     NotRun,

@@ -72,9 +72,37 @@ fn window_opens_each_time_that_its_step_happens_or_its_condition_starts_to_hold(
 }
 
 #[test]
+fn deadline_that_a_condition_has_set_is_met_if_the_next_one_finds_it_so() {
+    let keys = "eventually = 'isr(a-0) == 3', from = 'isr(a-0) < 3', within = '5s'";
+    assert_eq!(observed(keys, &[(0, 3), (4, 2), (5, 3), (6, 2), (10, 3)]), "held after at most 4.0 s in 2 windows");
+    assert_eq!(observed(keys, &[(0, 3), (4, 2), (5, 3), (6, 2), (12, 3)]), "at 11.0 s, isr(a-0) was 2");
+}
+
+#[test]
+fn deadline_that_passes_before_the_cluster_has_reacted_says_so() {
+    let keys = "eventually = 'isr(a-0) == 3', from = 'crash', within = '5s'";
+    let expected = "held from the start, so nothing had to recover. It stopped holding only later, at 14.0 s";
+    assert_eq!(observed(keys, &[(0, 3), (14, 2)]), expected);
+}
+
+#[test]
+fn sweep_keeps_the_assertions_that_name_no_time_and_no_step() {
+    for (keys, is_kept) in [
+        ("never = 'isr(a-0) < 2'", true),
+        ("eventually = 'isr(a-0) == 3', from = 'isr(a-0) < 3', within = '5s'", true),
+        ("eventually = 'isr(a-0) == 3'", false),
+        ("never = 'isr(a-0) < 2', within = '5s'", false),
+        ("never = 'isr(a-0) < 2', until = 'crash'", false),
+        ("never = 'leader(a-0) == node of crash'", false),
+    ] {
+        assert_eq!(scenario(keys).unwrap().assertions[0].fits_any_timeline(), is_kept, "{keys}");
+    }
+}
+
+#[test]
 fn assertion_fails_unless_it_was_evaluated() {
     for (keys, changes, reason) in [
-        ("never = 'isr(a-0) < 2', from = 'late'", &[(0, 3)][..], "the timeline ended before 'late'"),
+        ("never = 'isr(a-0) < 2', from = 'late'", &[(0, 3)][..], "'late' did not happen"),
         ("never = 'isr(a-0) < 2', from = 'isr(a-0) < 3'", &[(0, 3)], "'isr(a-0) < 3' never held"),
         ("never = 'isr(a-0) < 2', from = 'crash', until = 'isr(a-0) == 3'", &[(0, 3)], "its window is empty"),
         ("never = 'isr(a-0) < 2', from = 'isr(a-0) < 3', until = 'crash'", &[(0, 3), (9, 2)], "its window is empty"),
@@ -95,6 +123,8 @@ fn polled_failure_counts_only_if_its_window_stays_open_for_longer_than_the_skew(
     assert_eq!(verdict(5, 0), AssertionVerdict::Failed);
     assert_eq!(verdict(6, 2 * SECOND), AssertionVerdict::Passed);
     assert_eq!(verdict(8, 2 * SECOND), AssertionVerdict::Failed);
+    let is_brief = play_with_skew(keys, &[(0, 3), (1, 2), (1, 1)], 2 * SECOND);
+    assert_eq!(is_brief.verdict, AssertionVerdict::NotEvaluated);
     assert_eq!(play_with_skew(keys, &[(0, 3), (19, 2)], 2 * SECOND).verdict, AssertionVerdict::Failed);
 }
 
@@ -118,6 +148,7 @@ fn assertion_that_no_run_could_evaluate_is_an_error_in_the_file() {
         ("never = 'isr(a-0) > 1', from = 'end of beat'", "'beat' has no end"),
         ("never = 'isr(a-0) > 1', from = 'crush'", "did you mean 'crash'?"),
         ("never = 'isr(a-0) > 1', from = 'end of crash', until = '7s'", "the window is empty"),
+        ("never = 'isr(a-0) > 1', from = 'beat + 3s', until = 'beat + 2s'", "the window is empty"),
         ("never = 'isr(a-0) > 1', with = 'producer.acks=1'", "the scenario has no [matrix]"),
     ] {
         let error = scenario(keys).unwrap_err();

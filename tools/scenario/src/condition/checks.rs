@@ -6,6 +6,7 @@ use super::{
     value::{Operator, ValueKind},
 };
 use crate::{NodeSelector, Scenario, Workload, error::unknown, fault::TargetKind};
+use client::PartitionName;
 
 impl Scenario {
     /// Returns the ids of the groups whose workloads meet a condition.
@@ -94,6 +95,43 @@ impl Scenario {
         })
     }
 
+    /// Rejects a comparison with hosts whose result does not depend on what its author means.
+    fn check_hosts(&self, term: &Term, operator: Operator, other: &Measure) -> Result<(), String> {
+        let is_value_of = |tp: &PartitionName| match &term.measure {
+            Measure::Partition(_, Partitions::One(own)) => own == tp,
+            Measure::Partition(_, Partitions::Topic(topic)) => *topic == tp.topic,
+            _ => false,
+        };
+        let is_member = |number: i32| self.clients().nth(number as usize - 1).is_some_and(|it| it.kind().joins_group());
+        let is_one_host = matches!(other, Measure::Struck(_)) || !self.kind_of(other).is_set();
+        let is_set =
+            self.kind_of(&term.measure).is_set() && !matches!(term.measure, Measure::Struck(_) | Measure::Selected(_));
+        match other {
+            Measure::Selected(selector @ (NodeSelector::Leader(tp) | NodeSelector::Follower(tp)))
+                if is_value_of(tp) =>
+            {
+                Err(format!(
+                    "'{selector}' changes together with {}: name the step that strikes it, and write 'node of STEP'",
+                    term.measure
+                ))
+            }
+            Measure::Selected(selector)
+                if matches!(term.measure, Measure::Owner(..) | Measure::Group(GroupValue::Members, _))
+                    && self.client_numbers(selector).is_some_and(|numbers| !numbers.into_iter().any(is_member)) =>
+            {
+                Err(format!("'{term}' can never change, because {selector} joins no group"))
+            }
+            _ if is_set
+                && is_one_host
+                && self.kind_of(other).element().is_some()
+                && matches!(operator, Operator::Equal | Operator::Unequal) =>
+            {
+                Err(format!("'{term}' compares a whole set with one host: write 'contains' or 'does not contain'"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn check_term(&self, term @ Term { measure, test }: &Term) -> Result<(), String> {
         let kind = self.kind_of(measure);
         let fits = match test {
@@ -104,6 +142,7 @@ impl Scenario {
                 if topics.is_some_and(|(one, other)| one != other) {
                     return Err(format!("'{term}' compares two whole topics: name a partition of one"));
                 }
+                self.check_hosts(term, *operator, other)?;
                 operator.accepts(kind, self.kind_of(other))
             }
             Test::Compare(operator, Operand::Constant(constant)) => {

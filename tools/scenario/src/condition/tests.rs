@@ -54,6 +54,8 @@ fn condition_that_could_never_hold_is_rejected_with_its_cure() {
         ("leader(orders-0) > 1", "can never hold, because leader(orders-0) is a node"),
         ("leader(orders-9) == 1", "orders-9 does not exist"),
         ("leader(events-2024) == 1", "events-2024-* for all partitions"),
+        ("isr(orders) contains follower of orders-0", "write 'node of STEP'"),
+        ("isr(orders-0) != node of crash", "write 'contains' or 'does not contain'"),
         ("lag(biling) > 5", "did you mean 'billing'?"),
         ("state(billing) == PreparingRebalance", "stable, rebalancing or empty"),
         ("owner(orders-0) == node of crash", "is a client"),

@@ -61,6 +61,26 @@ duration = "9s"
 }
 
 #[test]
+fn cluster_run_evaluates_assertions_during_the_timeline_as_the_simulator_does() {
+    let lines = r#"
+duration = "16s"
+timeline = [{ name = "stop", at = "2s", fault = "restart", node = "follower of orders-0", duration = "2s" }]
+assert = [
+  { always = "isr(orders-0) == 3" },
+  { never = "high_watermark(orders-0) changes" },
+  { eventually = "isr(orders-0) contains node of stop" },
+  { never = "leader(orders-0) changes" },
+]
+"#;
+    for world in ["cluster", "sim"] {
+        let (code, stdout, stderr) = run_in(world, lines, &["-o", "json"]);
+        let report: Value = serde_json::from_str(&stdout).unwrap_or_else(|_| panic!("{stderr}"));
+        let verdicts = [0, 1, 2, 3].map(|index| report["results"][0]["assertions"][index]["verdict"].as_str().unwrap());
+        assert_eq!((code, verdicts), (Some(1), ["failed", "failed", "passed", "passed"]), "{world}: {stdout}");
+    }
+}
+
+#[test]
 fn cluster_run_passes_when_only_optional_step_does_not_happen() {
     let lines = r#"
 duration = "25s"
