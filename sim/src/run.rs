@@ -324,6 +324,7 @@ impl Runner {
         self.began_at = *began_at.get_or_init(clock::now);
         self.schedule = Schedule::new(&self.scenario, self.began_at.as_nanos());
         let shared = self.cluster.shared();
+        shared.borrow_mut().meter.begin_timeline(self.began_at.as_nanos());
         let shared = shared.borrow();
         let active_controller = shared.active_controller.map(|(_, id)| id.0);
         shared.recorder.lock().begin_timeline(self.began_at, active_controller, &shared.checker.ledger);

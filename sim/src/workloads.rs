@@ -5,7 +5,7 @@ use crate::{
     access::{ADMIN, APPLICATION, allow, client_address},
     event::{ClusterEvent, TransactionAction},
     operations,
-    world::{Departure, Duty, SimCluster, TerminationSignal, WorkloadClient},
+    world::{Departure, Duty, RateChanges, SimCluster, TerminationSignal, WorkloadClient},
 };
 use client::{
     PartitionName,
@@ -213,6 +213,10 @@ impl RunningClients {
     pub async fn stop_writers(&mut self) {
         self.stop.request();
         self.operators.request();
+        for (_, done) in self.latecomers.iter().filter(|(first_process, _)| first_process.get().is_none()) {
+            // Its step has not happened, so no process will report.
+            done.lock().take();
+        }
         for done in self.done.drain(..).chain(self.operators_done.drain(..)) {
             // A client that panicked has already failed the run.
             let _ = done.await;
@@ -231,10 +235,6 @@ impl RunningClients {
     pub async fn stop(mut self) {
         self.stop_writers().await;
         self.groups.request();
-        for (_, done) in self.latecomers.iter().filter(|(first_process, _)| first_process.get().is_none()) {
-            // Its step has not happened, so no process will report.
-            done.lock().take();
-        }
         for done in self.members {
             let _ = done.await;
         }
@@ -393,6 +393,8 @@ struct ClientSpec {
     /// Whether a step starts it, and whether one stops it for good.
     starts_late: bool,
     stops_early: bool,
+    /// The rates that steps give it, if any step does.
+    rates: Option<RateChanges>,
     /// Whether steps start some members of its group, so that it may meet those of another version.
     has_other_versions: bool,
     brokers: i32,
@@ -445,6 +447,7 @@ impl ClientSpec {
             progresses,
             starts_late: scenario.starts_late(number),
             stops_early: scenario.stops_early(number),
+            rates: scenario.changes_rate_of(number).then(RateChanges::default),
             has_other_versions: first_members < scenario.clients().filter(is_fellow).count(),
             brokers: scenario.cluster.brokers,
             controllers: scenario.cluster.initial_voters().len(),
@@ -472,11 +475,16 @@ impl ClientSpec {
         let starts_late = self.starts_late;
         let departure = self.departure(current.clone(), done.clone());
         let termination = self.signals.termination.clone();
+        let rates = self.rates.clone().unwrap_or_default();
+        // A consumer without a group is known by the number of its first process, which must be that of its client.
+        let is_late_producer = starts_late && self.workload.kind().produces();
+        let reserved = is_late_producer.then(|| numbers.fetch_add(1, Ordering::Relaxed));
         let mut client = WorkloadClient::new(!self.workload.kind().is_operator(), self.pending.clone(), move || {
             let spec = self.clone();
             let done = done.clone();
             let cluster = cluster.clone();
-            let number = numbers.fetch_add(1, Ordering::Relaxed);
+            let unused = reserved.filter(|_| spec.first_process.get().is_none());
+            let number = unused.unwrap_or_else(|| numbers.fetch_add(1, Ordering::Relaxed));
             current.store(number, Ordering::Relaxed);
             spec.first_process.get_or_init(|| number);
             for progress in spec.memberships() {
@@ -504,6 +512,7 @@ impl ClientSpec {
         client.starts_late = starts_late;
         client.departure = departure;
         client.termination = termination;
+        client.rates = rates;
         client
     }
 

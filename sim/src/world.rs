@@ -61,7 +61,7 @@ mod topic_id_repair;
 pub mod witness;
 
 pub use boundaries::has_boundaries;
-pub use client_process::{ClientProgram, Departure, Duty, TerminationSignal, WorkloadClient};
+pub use client_process::{ClientProgram, Departure, Duty, RateChanges, TerminationSignal, WorkloadClient};
 pub use coverage_hits::{CoverageHit, CoverageHits};
 pub use disks::DiskSelector;
 pub use maintenance::Absence;

@@ -102,7 +102,7 @@ impl Trends<'_> {
         let capacity = 1.0 / reader.processing_time().0.as_secs_f64();
 
         // A producer can stay below its rate, so the run must confirm the backlog.
-        let backlog = (load - capacity) * scenario.duration.0.as_secs_f64();
+        let backlog = (load - capacity) * scenario.time_at_lasting_rates().as_secs_f64();
         let lag = self.measured.outcomes.lag? as f64;
         if backlog < 1.0 || lag < backlog / 2.0 {
             return None;
@@ -163,13 +163,13 @@ fn steady_traffic(workload: &Workload) -> Option<&ProducerTraffic> {
     workload.traffic().filter(|traffic| traffic.records.is_none())
 }
 
-/// Returns the records per second that the partitions of a topic get.
+/// Returns the records per second that the partitions of a topic get at the end of the timeline.
 fn partition_rates(scenario: &Scenario, topic: &str) -> Option<Vec<f64>> {
     let partitions = scenario.topic(topic)?.partitions;
     let mut rates = vec![0.0; partitions as usize];
-    for writer in scenario.workloads.iter().filter(|writer| writer.topic() == topic) {
+    for (number, writer) in (1..).zip(scenario.clients()).filter(|(_, writer)| writer.topic() == topic) {
         let Some(traffic) = steady_traffic(writer) else { continue };
-        let rate = f64::from(traffic.rate_per_s) * f64::from(writer.clients());
+        let rate = f64::from(scenario.lasting_rate(number).unwrap_or(traffic.rate_per_s));
         let is_hashed = writer.kind() == WorkloadKind::Produce && scenario.cluster.defaults != Defaults::Short;
         if let Some(keys) = traffic.keys.filter(|keys| is_hashed && *keys <= HASHED_KEYS_MAX) {
             for key in 0..keys {

@@ -1,8 +1,11 @@
-//! A producer that writes tagged records to a topic's partitions at a fixed rate, by key or round-robin, and records
+//! A producer that writes tagged records to a topic's partitions at a given rate, by key or round-robin, and records
 //! the outcome of each send.
 
-use super::ClientSpec;
-use crate::event::{ClientEvent, NamedPartition, RecordKey, RecordTag};
+use super::{ClientSpec, Signals};
+use crate::{
+    event::{ClientEvent, NamedPartition, RecordKey, RecordTag},
+    world::RateChanges,
+};
 use client::{
     PartitionName,
     cluster::Cluster,
@@ -16,6 +19,38 @@ use std::time::Duration;
 
 /// The number of different timestamps within a `timestamp_spread`.
 const TIMESTAMP_STEPS: u64 = 50;
+/// How often a producer that waits for its next send looks for a change of its rate.
+const RATE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// How far a producer may be behind its rate and still catch up. A real timer is too coarse for a high rate.
+const CATCH_UP_MAX: Duration = Duration::from_millis(5);
+
+/// Times the sends of a producer whose rate can change.
+struct ChangingPace<'a> {
+    rates: &'a RateChanges,
+    /// The rate of its workload.
+    usual: u32,
+    /// When the previous send was due.
+    previous: Option<time::Instant>,
+}
+
+impl ChangingPace<'_> {
+    /// Waits until the next send is due, or the process is to end.
+    async fn next_send(&mut self, signals: &Signals) {
+        while !signals.stopping.is_requested() && !signals.termination.is_received() {
+            let now = time::now();
+            let pause = Duration::from_secs(1).checked_div(self.rates.current().unwrap_or(self.usual));
+            let due = pause.map(|pause| self.previous.map_or(now, |previous| previous + pause));
+            match due {
+                Some(due) if due <= now => {
+                    self.previous = Some(if due + CATCH_UP_MAX < now { now } else { due });
+                    return;
+                }
+                Some(due) => time::sleep(RATE_CHECK_INTERVAL.min(due - now)).await,
+                None => time::sleep(RATE_CHECK_INTERVAL).await,
+            }
+        }
+    }
+}
 
 /// Runs the producer. `writer` is the writer id in the tags of its records.
 pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ProduceWorkload, writer: u32) {
@@ -30,7 +65,11 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ProduceW
     let pause = Duration::from_nanos(1_000_000_000 / u64::from(traffic.rate_per_s.max(1)));
     let silence = workload.silence.0;
     let mut sends_since = time::now();
+    let mut pace = spec.rates.as_ref().map(|rates| ChangingPace { rates, usual: traffic.rate_per_s, previous: None });
     for operation in 0..traffic.records.unwrap_or(u64::MAX) {
+        if let Some(pace) = &mut pace {
+            pace.next_send(&spec.signals).await;
+        }
         if !silence.is_zero() && time::now() >= sends_since + silence / 2 {
             time::timeout(silence, spec.signals.healed.requested()).await.ok();
             sends_since = time::now();
@@ -64,9 +103,11 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ProduceW
                 emit_failure(&to, tag, &error);
             }
         }
-        runtime::select! {
-            () = stopping.requested() => break,
-            () = time::sleep(pause) => {}
+        if pace.is_none() {
+            runtime::select! {
+                () = stopping.requested() => break,
+                () = time::sleep(pause) => {}
+            }
         }
     }
     match spec.options.close_timeout() {

@@ -1,6 +1,7 @@
 //! A client process that can be killed and restarted.
 
 use history::clients::PendingOperations;
+use runtime::sync::{Lock, LockRank};
 use std::{
     pin::Pin,
     sync::{
@@ -25,6 +26,38 @@ pub struct WorkloadClient {
     pub departure: Option<Departure>,
     /// Asks the current process to exit.
     pub termination: TerminationSignal,
+    /// The rates that steps have given a producer. They also hold for its next process.
+    pub rates: RateChanges,
+}
+
+/// The rates of the `client-rate` faults of one producer that have not ended, in records per second.
+#[derive(Clone)]
+pub struct RateChanges(Arc<Lock<Vec<u32>>>);
+
+impl Default for RateChanges {
+    fn default() -> Self {
+        Self(Arc::new(Lock::new(LockRank::Innermost, Vec::new())))
+    }
+}
+
+impl RateChanges {
+    /// Records that a fault with this rate begins.
+    pub fn begin(&self, rate_per_s: u32) {
+        self.0.lock().push(rate_per_s);
+    }
+
+    /// Records that a fault with this rate ends.
+    pub fn end(&self, rate_per_s: u32) {
+        let mut rates = self.0.lock();
+        if let Some(index) = rates.iter().position(|rate| *rate == rate_per_s) {
+            rates.remove(index);
+        }
+    }
+
+    /// Returns the rate of the fault that has begun last.
+    pub fn current(&self) -> Option<u32> {
+        self.0.lock().last().copied()
+    }
 }
 
 /// A client's SIGTERM. Its process looks at it between two polls or two sends, as an application does.
@@ -75,6 +108,7 @@ impl WorkloadClient {
             starts_late: false,
             departure: None,
             termination: TerminationSignal::default(),
+            rates: RateChanges::default(),
         }
     }
 

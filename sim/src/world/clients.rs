@@ -134,6 +134,11 @@ impl SimCluster {
         }
     }
 
+    /// Returns the rates of a client that has not stopped for good.
+    pub fn rate_changes(&self, id: i32) -> Option<RateChanges> {
+        self.restartable.get(&id).or(self.standby.get(&id)).map(|client| client.rates.clone())
+    }
+
     /// Returns whether clients must log in.
     pub fn is_secured(&self) -> bool {
         self.cluster.secured

@@ -16,6 +16,7 @@ mod client_cut;
 mod client_kill;
 mod client_loss;
 mod client_pause;
+mod client_rate;
 mod clock_jump;
 mod clock_skew;
 mod clog;
@@ -252,6 +253,8 @@ macro_rules! injectors {
                 FaultKind::ClientStart => Some(&handover::START),
                 FaultKind::ClientStop => Some(&handover::STOP),
                 FaultKind::Deploy => Some(&handover::DEPLOY),
+                // It draws the rate of a producer for the whole run.
+                FaultKind::ClientRate => Some(&client_rate::INJECTOR),
                 // It draws these only for a tiered topic.
                 FaultKind::StoreOutage => Some(&object_store::OUTAGE),
                 FaultKind::StoreFull => Some(&object_store::FULL),

@@ -118,7 +118,9 @@ impl Parameter {
         let range = self.range();
         let least = self.format(*range.start());
         let most = self.format(*range.end());
-        format!("invalid {} '{text}': write a value from {least} to {most}", self.key())
+        let is_count = self == Self::Rate && text.parse::<u64>().is_ok();
+        let or_else = if is_count { "; for the records of a producer, write 'rate_per_s'" } else { "" };
+        format!("invalid {} '{text}': write a value from {least} to {most}{or_else}", self.key())
     }
 
     /// Formats an amount in the parameter's unit as the value of its key.

@@ -40,6 +40,7 @@ mod properties;
 pub mod properties_file;
 mod quantity;
 mod quotas;
+mod rates;
 mod removal;
 pub mod rolling_restart;
 pub mod schedule;

@@ -1,4 +1,4 @@
-//! Pure. Which clients run when, if the timeline adds, removes or replaces the members of a group.
+//! Pure. Which clients run when, if the timeline adds, removes or replaces producers or the members of a group.
 //!
 //! A client has one workload and one name for life. A new version of an application is therefore a set of further
 //! clients, and a client that a step starts does not run before that step. Each starts at most once, and stops for good
@@ -78,7 +78,7 @@ impl Scenario {
         if !step.changes_members() {
             return Vec::new();
         }
-        let at = step.at.unwrap_or_default().0 + step.after.unwrap_or_default().0;
+        let at = step.earliest_time();
         let nothing = MemberChange { step, stops: None, starts: None, at };
         let clients = self.selected(step.node.as_ref()).into_iter();
         match step.fault {
@@ -106,6 +106,12 @@ impl Scenario {
     /// Returns whether a step stops the client with this number for good.
     pub fn stops_early(&self, client: i32) -> bool {
         self.member_changes().iter().any(|change| change.stops == Some(client))
+    }
+
+    /// Returns the earliest time at which a client starts, from the start of the timeline.
+    pub(crate) fn earliest_start(&self, client: i32) -> Duration {
+        let start = self.member_changes().into_iter().find(|change| change.starts == Some(client));
+        start.map_or(Duration::ZERO, |change| change.earliest_start())
     }
 
     fn clients_except(&self, numbers: Vec<i32>) -> impl Iterator<Item = &Workload> {
@@ -173,7 +179,7 @@ impl Scenario {
         if !step.is_deployment() {
             return step.first_end();
         }
-        let start = step.at.unwrap_or_default().0 + step.after.unwrap_or_default().0;
+        let start = step.earliest_time();
         let intervals = self.selected(step.node.as_ref()).len().checked_sub(1)?;
         Some(TimeSpan(start + step.turn_interval().0 * intervals as u32 + step.turn_time().0))
     }
@@ -258,9 +264,10 @@ impl Scenario {
         let all = self.member_changes();
         for client in change.stops.into_iter().chain(change.starts) {
             let name = self.client_name(client);
-            if self.client(client).kind() != WorkloadKind::Group {
+            if !matches!(self.client(client).kind(), WorkloadKind::Group | WorkloadKind::Produce) {
                 return Err(format!(
-                    "{name} is not of kind \"group\", so it cannot be added or removed: write 'client-restart'"
+                    "gregor cannot add or remove {name}, which is not of kind \"group\" or \"produce\": write \
+                     'client-restart'"
                 ));
             }
             let starts: Vec<_> = all.iter().filter(|other| other.starts == Some(client)).collect();
@@ -279,8 +286,12 @@ impl Scenario {
         }
 
         let Some((old, new)) = change.stops.zip(change.starts) else { return Ok(()) };
+        if self.client(old).kind() != self.client(new).kind() {
+            let [old, new] = [old, new].map(|client| self.client_name(client));
+            return Err(format!("{new} cannot replace {old}: name clients of the same kind in 'node' and 'other'"));
+        }
         let [old_group, new_group] = [old, new].map(|client| self.client(client).group());
-        if old_group == new_group {
+        if old_group == new_group || self.client(old).kind() == WorkloadKind::Produce {
             return Ok(());
         }
         Err(format!(

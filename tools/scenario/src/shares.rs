@@ -105,11 +105,11 @@ impl Scenario {
 
     /// Returns whether a client can write its record with this number to a topic within the timeline.
     pub(crate) fn may_send(&self, topic: &str, number: u64) -> bool {
-        let writes = |load: &&Workload| load.kind().produces() && load.topics().any(|written| written == topic);
-        self.workloads.iter().filter(writes).any(|load| {
+        let writes = |load: &Workload| load.kind().produces() && load.topics().any(|written| written == topic);
+        (1..).zip(self.clients()).filter(|(_, load)| writes(load)).any(|(client, load)| {
             // A pipeline writes as much as it reads.
             let Some(rate_per_s) = load.rate_per_s() else { return true };
-            let by_rate = (f64::from(rate_per_s) * self.duration.0.as_secs_f64()).ceil() as u64;
+            let by_rate = self.records_at_rates(client, rate_per_s) as u64;
             let limit = load.traffic().and_then(|traffic| traffic.records);
             number < by_rate.min(limit.unwrap_or(u64::MAX))
         })

@@ -29,7 +29,8 @@ pub struct StepFault {
     pub other: Option<NodeSelector>,
     /// Whether that client starts before the target stops.
     pub overlaps: bool,
-    /// The value of the fault's parameter, if it has one, in the unit that [`crate::fault::Parameter`] states.
+    /// The value of the fault's parameter, if it has one, in the unit that [`crate::fault::Parameter`] states. For
+    /// `client-rate`, it is the step's `rate_per_s`.
     pub amount: Option<i64>,
 }
 
@@ -74,7 +75,8 @@ impl Scenario {
         let node = step.node.clone().unwrap_or(default);
         let clients = self.selected(Some(&node));
         let overlaps = step.overlap.is_some();
-        let fault = StepFault { kind, node, other: step.other.clone(), overlaps, amount: step.amount() };
+        let amount = step.amount().or(step.rate_per_s.map(i64::from));
+        let fault = StepFault { kind, node, other: step.other.clone(), overlaps, amount };
         if self.strikes_service(step) {
             return vec![StepAction::ServiceFault(fault)];
         }

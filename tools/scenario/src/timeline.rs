@@ -135,6 +135,10 @@ pub struct TimelineStep {
     /// Any number, from which a fault derives the bit, the files or the client that it affects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pick: Option<i64>,
+    /// For `client-rate`: the records per second that each of its producers sends, from 0. Where two steps overlap,
+    /// the later one holds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_per_s: Option<u32>,
     /// An admin operation: `elect orders-0`, `elect orders-0 uncleanly`, `reassign orders-0 to 1,2,4`,
     /// `cancel orders-0`, `move orders-0 on 2`,
     /// `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`,
@@ -175,6 +179,12 @@ impl TimelineStep {
     /// Returns the target, the parameter and the other rules of the step's fault.
     pub fn fault_spec(&self) -> Option<&'static FaultSpec> {
         self.fault.map(FaultKind::spec)
+    }
+
+    /// Returns whether the step changes the system under test, instead of breaking a part of it. A sweep keeps such a
+    /// step: without it, for example, all versions of an application would run together.
+    pub fn changes_system(&self) -> bool {
+        self.changes_members() || self.changes_rate()
     }
 
     /// Returns the round that has the step, from 1.
@@ -356,6 +366,7 @@ impl Scenario {
     pub(crate) fn check_step(&self, step: &TimelineStep) -> Result<(), InvalidValue> {
         step.check_syntax()?;
         self.check_step_of_service(step)?;
+        self.check_rate_change(step)?;
         let is_scripted = self.generated.is_none();
         let at = |key| move |message: String| InvalidValue::at(&[key], message);
         for (key, condition) in step.conditions() {

@@ -51,7 +51,7 @@ impl RunSetup {
     pub(super) fn configure(&mut self, scenario: &Scenario) {
         let cluster = &scenario.cluster;
         self.untagged_topics = Some(scenario.untagged_topics());
-        self.has_heavy_load = scenario.workloads.iter().any(|load| load.is_heavy());
+        self.has_heavy_load = scenario.has_heavy_load();
         self.log_directories = cluster.log_directories as usize;
         self.has_limited_disks = cluster.disk_size.is_some();
         self.timestamp_spread =

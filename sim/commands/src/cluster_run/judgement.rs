@@ -96,6 +96,7 @@ pub fn describe(history: &[(u64, HistoryEvent)], began_at: u64) -> String {
 /// Returns the result of a run.
 pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: &PlayedRun) -> RunOutcome {
     let mut meter = OutcomeMeter::default();
+    meter.begin_timeline(played.began_at);
     for (at, event) in history {
         meter.observe(*at, &**event);
     }

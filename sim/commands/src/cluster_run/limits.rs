@@ -44,6 +44,9 @@ pub fn check(scenario: &Scenario, is_kafka: bool, has_program: bool) -> Result<V
     {
         return Err("--client-program takes neither 'quotas' nor 'bootstrap': omit it".into());
     }
+    if has_program && let Some(step) = scenario.timeline.iter().find(|step| step.changes_rate()) {
+        return Err(format!("--client-program cannot play the step '{step}': omit it"));
+    }
     if is_kafka {
         check_for_kafka(scenario)?;
     }

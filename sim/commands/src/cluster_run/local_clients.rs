@@ -89,8 +89,13 @@ impl ClientProcesses for LocalClients {
 
     fn signal(&self, client: i32, signal: ClientSignal) -> Result<(), String> {
         let clients = self.clients.lock();
-        let Some(local) = clients.get(&client) else { return Ok(()) };
+        let Some(local) = clients.get(&client) else {
+            let is_too_late = matches!(signal, ClientSignal::BeginRate(_));
+            return if is_too_late { Err("the producer has stopped for good".into()) } else { Ok(()) };
+        };
         match signal {
+            ClientSignal::BeginRate(rate) => local.client.rates.begin(rate),
+            ClientSignal::EndRate(rate) => local.client.rates.end(rate),
             ClientSignal::Terminate => local.client.termination.send(),
             ClientSignal::Kill => {
                 local.abort();

@@ -3,7 +3,7 @@
 use super::{event_printer, limits, load, phases};
 use cli::output::{CliError, OutputFormat};
 use futures_util::future::{FutureExt, join};
-use sim::scenario::{Scenario, ScenarioFile, Variant, fault::FaultKind};
+use sim::scenario::{Scenario, ScenarioFile, TimelineStep, Variant, fault::FaultKind};
 use supervisor::{Player, Supervisor};
 
 /// Loads a scenario, and prints what of it does not apply.
@@ -20,7 +20,8 @@ pub fn load_for_test(source: &str) -> Result<Scenario, CliError> {
         let command = administration::shell::command("cluster run", source, &[], &[]);
         return Err(CliError::usage(format!("{source} names its own service: write `{command}`")));
     }
-    if let Some(step) = scenario.timeline.iter().find(|step| step.fault.is_some_and(FaultKind::hands_over)) {
+    let needs_clients = |step: &&TimelineStep| step.fault.is_some_and(FaultKind::hands_over) || step.changes_rate();
+    if let Some(step) = scenario.timeline.iter().find(needs_clients) {
         return Err(CliError::usage(format!("{source}: the command replaces the clients: remove the step '{step}'")));
     }
     notes.extend(

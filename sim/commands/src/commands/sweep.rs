@@ -73,8 +73,8 @@ impl SweepArgs {
         notes.push(
             "a sweep does not use the scenario's own timeline or seeds: each seed gives other random faults".into(),
         );
-        if selection.scenarios.iter().flat_map(|selected| &selected.scenario.timeline).any(|it| it.changes_members()) {
-            notes.push("it keeps only the steps that add, remove or replace members".into());
+        if selection.scenarios.iter().flat_map(|selected| &selected.scenario.timeline).any(|it| it.changes_system()) {
+            notes.push("it keeps only the steps that change the clients, the topics or the nodes' properties".into());
         }
         eprint!("{}", results::notes(&notes));
         Ok(selection)

@@ -348,6 +348,7 @@ impl Explainer<'_> {
             None => return None,
         };
         chain.end_at(to + SAME_TIME);
+        self.add_rate_changes(&mut chain, from..to);
         if has_readers {
             self.add_growing_lag(&mut chain, measured);
         }

@@ -5,6 +5,7 @@ use crate::{run::trends::Trends, time::SimTime};
 use client::PartitionName;
 use history::outcomes::{Measurements, OutcomeName};
 use protocol::{api, ids::PartitionIndex, wording::counted};
+use scenario::fault::FaultKind;
 use std::ops::Range;
 
 impl Explainer<'_> {
@@ -19,13 +20,33 @@ impl Explainer<'_> {
         }
     }
 
+    /// Adds the changes of the producers' rates that were in effect in a period, and what the readers can process.
+    pub(super) fn add_rate_changes(&self, chain: &mut Chain, period: Range<SimTime>) {
+        let mut changes = self.faults_in(period.clone()).filter(|fault| fault.kind == FaultKind::ClientRate).peekable();
+        if changes.peek().is_none() {
+            return;
+        }
+        for change in changes {
+            self.add_fault(chain, change);
+            if change.to <= period.end {
+                self.add_recovery(chain, change);
+            }
+        }
+        for reader in self.scenario.workloads.iter().filter(|workload| workload.is_slow()) {
+            let topics = Vec::from_iter(reader.inputs()).join(" and ");
+            let capacity = 1.0 / reader.processing_time().0.as_secs_f64();
+            let clause = format!("a consumer of {topics} processes at most {capacity:.1} records a second");
+            chain.remark(period.end, format!("{clause}, at {} each", reader.processing_time()));
+        }
+    }
+
     /// Explains a wait in a healthy cluster with the full batches that a leader has acknowledged in it, if those are
     /// far more than the producers can have in flight.
     pub(super) fn queue_of_batches(&self, wait: Range<SimTime>) -> Option<Chain> {
         const IN_FLIGHT: &str = "max.in.flight.requests.per.connection";
 
-        let is_disturbed =
-            self.faults_in(wait.clone()).next().is_some() || self.causes.throttles.contains_key(&api::PRODUCE);
+        let has_fault = self.faults_in(wait.clone()).any(|fault| fault.kind != FaultKind::ClientRate);
+        let is_disturbed = has_fault || self.causes.throttles.contains_key(&api::PRODUCE);
         if is_disturbed || wait.end < wait.start + NOTABLE_OUTAGE {
             return None;
         }
@@ -79,6 +100,7 @@ impl Explainer<'_> {
         let to = SimTime::from_nanos(peak_ns);
 
         let mut chain = self.main_wait(true, from.min(to)..to, measured);
+        self.add_rate_changes(&mut chain, from.min(to)..to);
         self.add_growing_lag(&mut chain, measured);
         let summary = format!("A reader fell behind by {} {}.", counted(peak, "record"), self.period(from, to));
         Some(self.caused_by(self.finding(OutcomeName::Lag, to, summary, String::new()), &chain))
@@ -106,6 +128,14 @@ impl Explainer<'_> {
             }
         }
         sentences.dedup();
+        let is_producer = |host: &i32| self.workload_of(*host).is_some_and(|load| load.kind().produces());
+        let mut steps = Chain::default();
+        for fault in self.causes.faults.values() {
+            if fault.kind == FaultKind::ClientRate || (fault.kind.hands_over() && fault.nodes.iter().any(is_producer)) {
+                self.add_fault(&mut steps, fault);
+            }
+        }
+        sentences.extend(steps.has_events().then(|| self.sentences(&steps)));
 
         let summary =
             format!("The producers sent {}, of which {failed} failed.", counted(acknowledged + failed, "record"));

@@ -61,8 +61,7 @@ pub fn faults_over(given: &Scenario, seed: u64) -> Scenario {
     let enabled: Vec<FaultKind> = failovers.iter().copied().chain(others).collect();
     let gap_ms = draws.log_between("gap", 0, total_ms / 20, total_ms / 4).max(1);
     let mut at = draws.between("first", 0, total_ms / 20, total_ms / 5);
-    // Without these steps, all versions of an application would run together.
-    scenario.timeline.retain(TimelineStep::changes_members);
+    scenario.timeline.retain(TimelineStep::changes_system);
     for nth in 0.. {
         let kinds = if nth == 0 { &failovers } else { &enabled };
         let kind = kinds[draws.draw("kind", nth) as usize % kinds.len()];

@@ -136,7 +136,8 @@ pub struct OutcomeMeter {
     /// The input for which each pipeline member sends its next record.
     inputs: SortedMap<u32, (Offset, RecordTag)>,
     waits: WriteWaits,
-    first_send_at: Option<u64>,
+    /// When the timeline began, or the first record was sent if that is earlier. Until then the groups are forming.
+    began_at: Option<u64>,
     last_send_at: u64,
     last_event_at: u64,
     readers: Readers,
@@ -146,6 +147,11 @@ pub struct OutcomeMeter {
 }
 
 impl OutcomeMeter {
+    /// Records when the timeline begins. Its producers may start later.
+    pub fn begin_timeline(&mut self, at: u64) {
+        self.began_at = Some(self.began_at.map_or(at, |known| known.min(at)));
+    }
+
     /// Records that the timeline has ended. The members that its faults have stopped now start again.
     pub fn end_timeline(&mut self) {
         for reads in self.readers.applications.values_mut() {
@@ -241,7 +247,7 @@ impl OutcomeMeter {
         self.records.insert(tag, record);
         self.sends.add(None);
         self.sends_by_topic.entry(to.topic.clone()).or_default().add(None);
-        self.first_send_at.get_or_insert(at);
+        self.begin_timeline(at);
         self.last_send_at = at;
         self.waits.sent(at, tag.writer, to.name());
     }
@@ -308,7 +314,7 @@ impl OutcomeMeter {
     fn observe_member(&mut self, at: u64, MemberEvent { member, action }: &MemberEvent) {
         self.readers.ids.entry(member.reader).or_insert_with(|| Application::Group(member.group.clone()));
         let Some(reads) = self.readers.of(member.reader) else { return };
-        reads.rebalances.observe(action, !self.records.is_empty());
+        reads.rebalances.observe(action, self.began_at.is_some_and(|began_at| began_at <= at));
         reads.ownership.observe(at, member, action);
         match action {
             MemberAction::Assigned { partitions, .. } => {
@@ -502,7 +508,7 @@ impl OutcomeMeter {
             let first = first_sends.entry(record.partition.name()).or_insert(record.sent_at);
             *first = record.sent_at.min(*first);
         }
-        let began_at = self.first_send_at.unwrap_or(self.last_event_at);
+        let began_at = self.began_at.unwrap_or(self.last_event_at);
         let produced = ProducedPartitions { began_at, first_sends };
 
         let mut groups = Vec::new();

@@ -69,7 +69,7 @@ pub struct JoiningMember {
 
 /// What the outcomes of a group depend on besides its members.
 pub(super) struct ProducedPartitions {
-    /// When the first record was sent. Until then the groups are forming.
+    /// When the timeline began. Until then the groups are forming.
     pub began_at: u64,
     /// When the first acknowledged record was sent to each partition, which shows that the partition exists.
     pub first_sends: SortedMap<PartitionName, u64>,
@@ -288,7 +288,7 @@ impl GroupOwnership {
             let history = self.partitions.get(tp).unwrap_or(&never_assigned);
             let assigned_at = history.changes.first().map(|(at, _, _)| *at);
             let seen_at = produced.first_sends.get(tp).copied().into_iter().chain(assigned_at).min().unwrap_or(0);
-            // Only a group that was there before the first record gets time to form.
+            // Only a group that was there before the timeline gets time to form.
             let is_late = subscribed_at > produced.began_at;
             let due_at = if is_late { subscribed_at } else { produced.began_at.max(formed_at) };
             all.insert(tp.clone(), history.periods(due_at.max(seen_at), unsubscribed_at));

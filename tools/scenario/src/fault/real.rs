@@ -134,6 +134,7 @@ impl ProcessFault {
             FaultKind::ClientPause => Self::Client(ClientFault::Pause),
             FaultKind::ClientRestart | FaultKind::Deploy => Self::Client(ClientFault::Restart),
             FaultKind::ClientStart | FaultKind::ClientStop => Self::Client(ClientFault::ChangeOfMembers),
+            FaultKind::ClientRate => Self::Client(ClientFault::ChangeOfRate),
             _ => return None,
         })
     }
@@ -186,6 +187,8 @@ pub enum ClientFault {
     Restart,
     /// The first start of a member, or a SIGTERM for good.
     ChangeOfMembers,
+    /// A producer sends at another rate, until the end.
+    ChangeOfRate,
 }
 
 impl ClientFault {
@@ -213,6 +216,7 @@ mod tests {
                     assert!(kind.hands_over(), "{kind}");
                     continue;
                 }
+                ProcessFault::Client(ClientFault::ChangeOfRate) => continue,
                 ProcessFault::Nodes { action, .. } => match action {
                     NodeAction::Kill => ProcessEffect::Killed,
                     NodeAction::Pause => ProcessEffect::Paused,

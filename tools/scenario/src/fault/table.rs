@@ -215,13 +215,17 @@ faults! {
     ClientRestart = fault("client-restart", Client),
         process: Restarted, network: None, disk: None, clock: None;
 
-    /// members of a group start, and do not run before
+    /// producers or members of a group start, and do not run before
     ClientStart = fault("client-start", Client).without_duration(),
         process: None, network: None, disk: None, clock: None;
 
-    /// members of a group get SIGTERM, and stay away
+    /// producers or members of a group get SIGTERM, and stay away
     ClientStop = fault("client-stop", Client).without_duration(),
         process: Restarted, network: None, disk: None, clock: None;
+
+    /// each of the producers sends `rate_per_s` records a second, as in a burst of traffic
+    ClientRate = fault("client-rate", Client),
+        process: None, network: None, disk: None, clock: None;
 
     /// one client after another gets SIGTERM and starts again, or is replaced by one of `other`
     Deploy = fault("deploy", Client).with(Delay, 5_000).without_duration(),

@@ -119,7 +119,7 @@ fn mistake_in_step_says_what_to_write() {
         (step("fault = 'deploy'"), "'deploy' needs a target: write node = \"consumer 1\""),
         (step("fault = 'client-start', node = 'consumer 3 to 5'"), "the clients are consumer 1 to consumer 4"),
         (step("fault = 'client-start', node = 'consumer 3 to 1'"), "write 'consumer 1 to 3'"),
-        (step("fault = 'client-stop', node = 'producer 1'"), "producer 1 is not of kind \"group\""),
+        (step("fault = 'deploy', node = 'producer 1', other = 'consumer 3'"), "consumer 3 cannot replace producer 1"),
         (step("fault = 'client-stop', node = 'consumer 1', every = '9s'"), "remove 'every'"),
         (step("fault = 'client-kill', node = 'consumer 1', overlap = '1s'"), "'overlap' has no effect"),
         (format!("{start}, {start}"), "two steps start consumer 1"),

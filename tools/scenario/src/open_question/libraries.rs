@@ -81,7 +81,8 @@ impl ProduceWorkload {
         let producer = options.producer();
         let mut questions = Vec::new();
 
-        let may_have_retried = run.faults.iter().any(|kind| *kind != FaultKind::ClientKill && !kind.hands_over());
+        let is_harmless = |kind| matches!(kind, FaultKind::ClientKill | FaultKind::ClientRate) || kind.hands_over();
+        let may_have_retried = !run.faults.iter().copied().all(is_harmless);
         if library == Library::KafkaJs && producer.idempotent && !self.waits && may_have_retried {
             let cause = "KafkaJS gives a retry new sequence numbers if sends overlap, and a run does not";
             let remedy = "await each send, and write waits = true";

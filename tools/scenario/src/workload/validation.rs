@@ -1,7 +1,7 @@
 //! Pure. The checks of a workload that are the same for several kinds. Each kind's struct checks its own keys.
 
 use super::{InternalKind, Workload, WorkloadKind};
-use crate::{ClientOptions, InvalidValue, Library, Scenario, error::unknown};
+use crate::{ClientOptions, InvalidValue, Library, Scenario, error::unknown, rates::RATE_PER_S_MAX};
 use client::consumer::GroupProtocol;
 use history::event::RecordTag;
 use metadata::config::broker_keys;
@@ -10,7 +10,6 @@ use std::time::Duration;
 pub(super) const TOPIC_IS_MISSING: &str = "'topic' is missing: each workload needs topic = \"NAME\"";
 
 const CLIENTS_MAX: i32 = 200;
-const RATE_PER_S_MAX: u32 = 100_000;
 /// Such a record crosses the longest `rack_delay` in half of the default request timeout.
 const RECORD_BYTES_MAX: u32 = 20_000_000;
 /// The most bytes of values that a scenario may write to all replicas together. Simulated disks are in memory.
@@ -92,7 +91,7 @@ impl Workload {
         if !(RecordTag::BYTES as u32..=RECORD_BYTES_MAX).contains(&bytes) {
             return Err(format!("'record_bytes' must be from {} to {RECORD_BYTES_MAX}", RecordTag::BYTES));
         }
-        match scenario.workloads.iter().map(|workload| workload.stored_bytes(scenario)).sum::<f64>() {
+        match (1..).zip(scenario.clients()).map(|(number, client)| client.stored_bytes(scenario, number)).sum::<f64>() {
             ..=STORED_BYTES_MAX => Ok(()),
             total => Err(format!(
                 "the replicas would store {:.1} GB, but a run has room for {} GB: lower 'record_bytes', 'rate_per_s', \
@@ -103,14 +102,14 @@ impl Workload {
         }
     }
 
-    /// Returns how much the values that the clients write occupy on all replicas together, if they have a stated size.
-    fn stored_bytes(&self, scenario: &Scenario) -> f64 {
+    /// Returns how much the values that one client writes occupy on all replicas together, if they have a stated size.
+    fn stored_bytes(&self, scenario: &Scenario, client: i32) -> f64 {
         let Some(traffic) = self.traffic() else { return 0.0 };
         let topics = self.topics().filter_map(|name| scenario.topic(name));
         let replicas = topics.map(|topic| scenario.replicas(topic)).max().unwrap_or(0);
-        let by_rate = (f64::from(traffic.rate_per_s) * scenario.duration.0.as_secs_f64()).ceil();
+        let by_rate = scenario.records_at_rates(client, traffic.rate_per_s);
         let records = traffic.records.map_or(by_rate, |most| by_rate.min(most as f64));
-        f64::from(self.clients()) * records * f64::from(traffic.record_bytes.unwrap_or(0)) * f64::from(replicas)
+        records * f64::from(traffic.record_bytes.unwrap_or(0)) * f64::from(replicas)
     }
 
     fn check_beside_service(&self, scenario: &Scenario) -> Result<(), InvalidValue> {

@@ -19,6 +19,10 @@ pub enum ClientSignal {
     Pause,
     /// SIGCONT.
     Resume,
+    /// A producer is to send this many records a second, also in its next process.
+    BeginRate(u32),
+    /// That rate no longer holds.
+    EndRate(u32),
 }
 
 /// The clients of a scenario. They are numbered from 1, as in the selector `client 1`.
@@ -44,6 +48,7 @@ pub(super) enum StruckClient {
     Killed(i32),
     Paused(i32),
     HandingOver(Handover),
+    SendingAt(i32, u32),
 }
 
 impl StruckClient {
@@ -54,8 +59,9 @@ impl StruckClient {
         (fault, effect): (&StepFault, ClientFault),
         is_paused: bool,
     ) -> Result<Self, String> {
-        // A member that is to go for good does so in any state.
-        let needs_process = fault.other.is_none() && effect != ClientFault::ChangeOfMembers;
+        // A member that is to go for good does so in any state, and a rate also holds for the next process.
+        let needs_process =
+            fault.other.is_none() && !matches!(effect, ClientFault::ChangeOfMembers | ClientFault::ChangeOfRate);
         if needs_process && (is_paused || !clients.is_running(client)) {
             return Err("the client is paused or not running".into());
         }
@@ -63,6 +69,10 @@ impl StruckClient {
         match effect {
             ClientFault::Kill => clients.signal(client, ClientSignal::Kill).map(|()| Self::Killed(client)),
             ClientFault::Pause => clients.signal(client, ClientSignal::Pause).map(|()| Self::Paused(client)),
+            ClientFault::ChangeOfRate => {
+                let rate = fault.amount.unwrap_or_default() as u32;
+                clients.signal(client, ClientSignal::BeginRate(rate)).map(|()| Self::SendingAt(client, rate))
+            }
             ClientFault::Restart | ClientFault::ChangeOfMembers => {
                 let mut handover = Handover::new(fault.kind, client, successor(fault), fault.overlaps);
                 perform(clients, handover.begin(now()))?;
@@ -76,6 +86,7 @@ impl StruckClient {
         match self {
             Self::Killed(client) => clients.start(*client).map(|()| true),
             Self::Paused(client) => clients.signal(*client, ClientSignal::Resume).map(|()| true),
+            Self::SendingAt(client, rate) => clients.signal(*client, ClientSignal::EndRate(*rate)).map(|()| true),
             Self::HandingOver(handover) => loop {
                 let is_old_running = handover.old().is_some_and(|old| clients.is_running(old));
                 match handover.advance(now(), is_old_running) {

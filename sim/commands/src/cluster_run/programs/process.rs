@@ -304,6 +304,9 @@ impl ProgramProcess {
                 self.history.pending.set_paused(false);
                 Signal::CONT
             }
+            ClientSignal::BeginRate(_) | ClientSignal::EndRate(_) => {
+                return Err("gregor cannot change the rate of a client program".to_owned());
+            }
         };
         kill_process(Pid::from_child(&self.child), number).map_err(|error| error.to_string())
     }
