@@ -22,7 +22,8 @@ pub fn check(scenario: &Scenario) -> Result<(), InvalidValue> {
         check_name("mark", mark).map_err(|message| InvalidValue::at(&["marks"], message))?;
     }
     check_coverage_points(scenario)?;
-    nodes::check(&scenario.cluster).map_err(|message| InvalidValue::at(&["cluster", "properties"], message))
+    nodes::check(&scenario.cluster).map_err(|message| InvalidValue::at(&["cluster", "properties"], message))?;
+    scenario.check_later_clusters(nodes::check)
 }
 
 fn check_coverage_points(scenario: &Scenario) -> Result<(), InvalidValue> {

@@ -1,4 +1,6 @@
-//! Executes the admin operations of a scenario. Each is one call of gregor's admin client.
+//! Executes the admin operations of a scenario. Most are one call of gregor's admin client.
+
+pub(crate) mod topics;
 
 use crate::event::{ClientEvent, ShareAction};
 use client::{
@@ -59,6 +61,8 @@ async fn attempt(operation: &AdminOperation, cluster: &Cluster) -> Result<(), Fa
         first_error(admin.alter_partition_reassignments(&SortedMap::from([(name.clone(), target)])).await)
     };
     let result = match operation {
+        AdminOperation::CreateTopic(topic) => return topics::create(admin, topic).await.map_err(Failure::Refused),
+        AdminOperation::DeleteTopic(name) => return topics::delete(admin, name).await.map_err(Failure::Refused),
         AdminOperation::Elect(name) => elect(admin, ElectionType::Preferred, name).await,
         AdminOperation::ElectUncleanly(name) => elect(admin, ElectionType::Unclean, name).await,
         AdminOperation::Reassign(name, brokers) => reassign(name, Some(brokers.clone())).await,

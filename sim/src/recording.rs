@@ -409,6 +409,8 @@ impl Recording {
             }
             _ => true,
         });
+        // The decision of a group coordinator is recorded only once it is committed.
+        entries.sort_by_key(|entry| entry.at);
         entries
     }
 
@@ -492,6 +494,7 @@ impl Recording {
         let node = self.id_of(node);
         if let AnyEvent::Replica(ReplicaEvent::GroupDecided { decision, .. }) = observed.event {
             self.former_members.on_decision(&decision.what, &self.hosts);
+            let at = causes::decisions::decided_at(observed);
             self.rebalances.observe(at, decision, |member| self.former_members.member_name(member, &self.hosts));
         }
         match observed.event {
@@ -554,21 +557,24 @@ impl Recording {
         let description = match event {
             AnyEvent::Member(event) => self.follow_member(observed.at, node, event).unwrap_or(text.what),
             AnyEvent::Replica(ReplicaEvent::GroupDecided { decision, .. }) => {
-                decision.text(&|member| self.former_members.member_name(member, &self.hosts))
+                let text = decision.text(&|member| self.former_members.member_name(member, &self.hosts));
+                self.hosts.coordinator_text(&decision.group.to_string(), &text)
             }
+            AnyEvent::ClientDecision(decision) => self.hosts.decision_text(node, decision),
             _ => text.what,
         };
         let group = self.group_of(node, event);
+        let at = causes::decisions::decided_at(observed);
         if let AnyEvent::Replica(ReplicaEvent::GroupDecided { decision, .. }) = event
             && let Decision::RebalanceStarted { reason: RebalanceReason::MemberRemoved { .. }, .. } = decision.what
         {
-            self.demote_removal(observed.at, group.as_deref());
+            self.demote_removal(at, group.as_deref());
         }
         let as_controller = matches!(event, AnyEvent::Controller(_));
         let event = text.event.to_owned();
         let what =
             RecordedEvent::Observed { event, partition, group, description, as_controller, prominence, log_end_offset };
-        self.add(observed.at, node, what);
+        self.add(at, node, what);
     }
 
     /// Makes a detail of the removal that has just started a rebalance, because that start repeats its reason.

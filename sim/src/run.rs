@@ -324,7 +324,7 @@ impl Runner {
         self.began_at = *began_at.get_or_init(clock::now);
         self.schedule = Schedule::new(&self.scenario, self.began_at.as_nanos());
         let shared = self.cluster.shared();
-        shared.borrow_mut().meter.begin_timeline(self.began_at.as_nanos());
+        self.scenario.begin_measuring(&mut shared.borrow_mut().meter, self.began_at.as_nanos());
         let shared = shared.borrow();
         let active_controller = shared.active_controller.map(|(_, id)| id.0);
         shared.recorder.lock().begin_timeline(self.began_at, active_controller, &shared.checker.ledger);
@@ -353,7 +353,7 @@ impl Runner {
 
     /// Like [`Self::repair`], and reports to the invariants that no fault will follow.
     async fn heal(&mut self) -> Result<(), String> {
-        self.cluster.shared().borrow_mut().meter.end_timeline();
+        self.cluster.shared().borrow_mut().meter.end_timeline(now_ns());
         self.repair().await?;
         observe::emit(|| ClusterEvent::Healed);
         Ok(())

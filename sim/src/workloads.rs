@@ -74,12 +74,11 @@ mod transactions;
 mod tune;
 mod zombie;
 
-pub(crate) use produce::partition_of_key;
-
 pub(crate) use transactions::PIPELINE_STOP_TIMEOUT;
 
 pub use login::login;
 pub use one_off::{drain, drain_with, operate, probe_brokers, repeat};
+pub(crate) use setup::create as create_topic;
 pub use setup::{SetupError, create_topics, prepare};
 
 const TICK: Duration = Duration::from_millis(100);
@@ -400,8 +399,8 @@ struct ClientSpec {
     brokers: i32,
     controllers: usize,
     has_transactions: bool,
-    /// Whether a record's key chooses its partition. gregor's own tests write every key to every partition.
-    hashes_keys: bool,
+    /// Whether a step creates or deletes the workload's first topic.
+    may_lack_topic: bool,
     share_group_reads_committed: bool,
     share_groups: Vec<String>,
     racks: Vec<String>,
@@ -441,7 +440,7 @@ impl ClientSpec {
             group: options.group(&workload.group(), &scenario.instance_name(number)),
             name,
             options,
-            topic: setup::resolved(scenario, scenario.topic(workload.topic()).expect("the scenario was validated")),
+            topic: scenario.resolved(scenario.topic(workload.topic()).expect("the scenario was validated")),
             transactional: transactions::TransactionalClient::new(scenario, index, client),
             progress: progresses[0].clone(),
             progresses,
@@ -452,7 +451,7 @@ impl ClientSpec {
             brokers: scenario.cluster.brokers,
             controllers: scenario.cluster.initial_voters().len(),
             has_transactions: scenario.has_transactions(),
-            hashes_keys: scenario.cluster.defaults != scenario::Defaults::Short,
+            may_lack_topic: scenario.changes_topic(workload.topic()),
             share_group_reads_committed: scenario.share_group_reads_committed(&workload.group()),
             share_groups: scenario.share_workloads().map(|load| load.group()).collect(),
             racks: scenario.cluster.rack_names().into_iter().map(str::to_owned).collect(),

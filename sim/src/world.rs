@@ -25,7 +25,7 @@ use runtime::{
     simulation::{self, CrashKind, NodeId, disk, net},
     sync,
 };
-use scenario::{ClusterSpec, Scenario};
+use scenario::{ClusterSpec, PropertyMap, Scenario};
 use std::{
     cell::{Ref, RefCell},
     path::Path,
@@ -52,6 +52,7 @@ mod maintenance;
 mod node_loss;
 pub mod nodes;
 mod quorum;
+mod reconfiguration;
 mod refusals;
 mod selection;
 mod shared;
@@ -136,6 +137,8 @@ pub struct SimCluster {
     disks: disks::DiskFaultState,
     /// The server properties of each node.
     properties: SortedMap<i32, Properties>,
+    /// The properties that steps have given each node since it last started.
+    new_properties: SortedMap<i32, PropertyMap>,
     shared: Rc<RefCell<RunObservers>>,
     violated: Arc<sync::Notify>,
     exited: Arc<sync::Notify>,
@@ -180,11 +183,8 @@ impl SimCluster {
         world.watch_coverage(scenario);
         let controllers = voters.len() as i32;
         let budget = scenario.budget();
-        let lags = world
-            .properties
-            .values()
-            .map(|properties| properties.value(broker_keys::REPLICA_LAG_TIME_MAX_MS.in_millis()));
-        let replica_lag_ms = lags.max().expect("the cluster has at least one node");
+        let replica_lag_ms =
+            scenario.most_of_any_cluster(|cluster| cluster.longest(broker_keys::REPLICA_LAG_TIME_MAX_MS.in_millis()));
         observe::emit(|| ClusterEvent::Built { controllers, budget, replica_lag_ms });
         world
     }
@@ -271,6 +271,7 @@ impl SimCluster {
             return;
         }
         self.end_second_quorum_before_start(id);
+        self.adopt_new_properties(id);
         let node = self.configure(id);
         let format = self.format_options(id);
         let broker_slot = self.begin_inspections(id);

@@ -291,6 +291,8 @@ pub enum ReplicaEvent {
         partition: TopicPartition,
         /// What it decided about which group, and why.
         decision: Arc<groups::decision::GroupDecision>,
+        /// How long ago it decided. The commit has taken that long.
+        waited: std::time::Duration,
     },
     /// The group coordinator wrote or read offsets in a shard that has seen a transaction.
     GroupOffsets {

@@ -5,7 +5,7 @@ use collections::SortedMap;
 use groups::decision::{Decision, GroupDecision, RebalanceReason};
 use protocol::ids::TopicPartition;
 use runtime::observe;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tracing::{debug, info, warn};
 
 /// How often this broker has started a rebalance, for each of [`RebalanceReason::NAMES`].
@@ -22,15 +22,25 @@ impl RebalanceCounters {
     }
 }
 
-/// Logs, counts and emits a decision about a group of this `__consumer_offsets` partition.
-pub(super) fn report(partition: TopicPartition, decision: GroupDecision, rebalances: &RebalanceCounters) {
+/// Logs, counts and emits a decision about a group of this `__consumer_offsets` partition, which has `waited` for
+/// its commit.
+pub(super) fn report(
+    partition: TopicPartition,
+    mut decision: GroupDecision,
+    waited: Duration,
+    rebalances: &RebalanceCounters,
+) {
+    // The members get no response before that commit, so for them the rebalance has lasted until now.
+    if let Decision::RebalanceEnded { took, .. } = &mut decision.what {
+        *took += waited;
+    }
     log(&decision);
     if let Decision::RebalanceStarted { reason, .. } = &decision.what
         && let Some(counter) = rebalances.0.get(reason.name())
     {
         counter.add(1);
     }
-    observe::emit(|| ReplicaEvent::GroupDecided { partition, decision: Arc::new(decision) });
+    observe::emit(|| ReplicaEvent::GroupDecided { partition, decision: Arc::new(decision), waited });
 }
 
 /// Clients can cause any number of these lines. The rate limit applies to each place in the code, so each kind of

@@ -177,9 +177,10 @@ impl CoordinatorShard for GroupShard {
 
         let partition = context.tp;
         let rebalances = context.config.rebalances.clone();
+        let decided_at = runtime::time::now();
         Some(Box::new(move || {
             for decision in decided {
-                decisions::report(partition, decision, &rebalances);
+                decisions::report(partition, decision, decided_at.elapsed(), &rebalances);
             }
         }))
     }

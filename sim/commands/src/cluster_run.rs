@@ -10,6 +10,7 @@ mod local_clients;
 mod open_questions;
 mod phases;
 mod programs;
+mod rebalances;
 mod with_command;
 mod with_service;
 

@@ -2,6 +2,7 @@
 //! the removal of records from a replica.
 
 pub mod decisions;
+pub mod stalls;
 
 use super::shares::ShareGroupTrace;
 use crate::{
@@ -23,7 +24,7 @@ use metadata::{
 use protocol::{
     api::{self, ApiKey},
     error_code::ErrorCode,
-    ids::{BrokerId, Offset, PartitionEpoch, ProducerId, TopicPartition},
+    ids::{BrokerId, Offset, PartitionEpoch, ProducerId, TopicId, TopicPartition},
     transaction::TransactionResult,
 };
 use scenario::fault::FaultKind;
@@ -245,6 +246,10 @@ pub struct Causes {
     pub decisions: Decisions,
     /// The events of each partition.
     pub partitions: SortedMap<TopicPartition, PartitionCauses>,
+    /// The times in which a high watermark waited for a follower.
+    pub stalls: stalls::CommitStalls,
+    /// When each deleted topic was deleted.
+    pub topic_deletions: SortedMap<TopicId, SimTime>,
     /// The times at which a member of each group learned that it had lost its partitions.
     pub lost_assignments: SortedMap<String, Vec<SimTime>>,
     /// What the members of each share group have seen.
@@ -272,6 +277,10 @@ impl Causes {
         let at = observed.at;
         let broker = observed.broker;
         self.decisions.observe(observed);
+        self.stalls.observe(observed, ledger);
+        if let Some((_, Record::RemoveTopic { topic_id }, _)) = &ledger.metadata.new_record {
+            self.topic_deletions.entry(*topic_id).or_insert(at);
+        }
         match observed.event {
             AnyEvent::Simulator(event) => self.fault_event(at, event, ledger),
             AnyEvent::Replica(ReplicaEvent::Acknowledged { partition, base_offset, last_offset, .. }) => {

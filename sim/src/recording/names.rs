@@ -4,7 +4,8 @@ use crate::{
     access::client_address,
     event::{FIRST_CLIENT, FIRST_READER},
 };
-use scenario::Scenario;
+use client::decision::ClientDecision;
+use scenario::{ClientOptions, Scenario, Workload};
 use std::net::IpAddr;
 
 /// The names of the nodes and the clients of a scenario, and of the clients that the simulator adds.
@@ -14,13 +15,19 @@ pub struct HostNames {
     nodes: Vec<i32>,
     /// The names of the workloads' clients, in the order of the selector `client N`.
     clients: Vec<String>,
+    /// The group of each of them, if it joins one, and its options, which know the keys of its library.
+    libraries: Vec<(Option<String>, ClientOptions)>,
     has_service: bool,
 }
 
 impl HostNames {
     /// Returns the names in the runs of a scenario.
     pub fn of(scenario: &Scenario) -> Self {
+        let library = |load: &Workload| {
+            (load.kind().joins_group().then(|| load.group()), load.options(scenario.cluster.defaults))
+        };
         Self {
+            libraries: scenario.clients().map(library).collect(),
             brokers: scenario.cluster.brokers,
             nodes: scenario.cluster.nodes(),
             clients: scenario.client_names(),
@@ -61,6 +68,30 @@ impl HostNames {
     pub fn client(&self, host: i32) -> Option<&str> {
         let index = usize::try_from(host - FIRST_CLIENT - 1).ok()?;
         self.clients.get(index).map(String::as_str)
+    }
+
+    fn options(&self, host: i32) -> Option<&ClientOptions> {
+        self.libraries.get(usize::try_from(host - FIRST_CLIENT - 1).ok()?).map(|(_, options)| options)
+    }
+
+    /// Returns the text of a client's decision, with the keys of its library.
+    pub fn decision_text(&self, host: i32, decision: &ClientDecision) -> String {
+        self.options(host).map_or_else(|| decision.to_string(), |options| options.decision_text(decision))
+    }
+
+    /// Puts the keys of a client's library into a text that has those of Java's clients.
+    pub fn in_keys_of(&self, host: i32, text: &str) -> String {
+        self.options(host).map_or_else(|| text.to_owned(), |options| options.in_own_keys(text))
+    }
+
+    /// Puts into a text of the coordinator the keys of the last member that it names, or else of the group's first.
+    pub fn coordinator_text(&self, group: &str, text: &str) -> String {
+        let members = || self.clients.iter().zip(&self.libraries).filter(|(_, (own, _))| own.as_deref() == Some(group));
+        // At the same place, `consumer 12` comes after `consumer 1`.
+        let named =
+            members().filter_map(|(name, library)| Some((text.rfind(name)?, library))).max_by_key(|(at, _)| *at);
+        let library = named.map(|(_, library)| library).or_else(|| members().next().map(|(_, library)| library));
+        library.map_or_else(|| text.to_owned(), |(_, options)| options.coordinator_text(text))
     }
 
     /// Returns the hosts of the nodes and of the workloads' clients.

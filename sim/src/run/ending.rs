@@ -8,6 +8,7 @@ use crate::{
     clock,
     event::OperatorAction,
     ledger::Ledger,
+    operations::topics,
     recording::{liveness::ClientLiveness, rejections::InvalidWriter},
     time::SimTime,
 };
@@ -82,6 +83,7 @@ impl Runner {
         self.await_transactions().await?;
         self.begin_share_progress_check();
         self.within(limit, why, running.stop()).await?;
+        self.measure_rebalances();
         self.unfinished_share_group().map_or(Ok(()), |why| Err(Some(why)))?;
         self.offline = Some(self.drain_all().await?);
         if !self.scenario.final_idle_time.0.is_zero() {
@@ -127,6 +129,7 @@ impl Runner {
             self.scenario.stress && is_beyond_budget(&self.cluster.ledger()) && has_lost_data(&self.cluster.ledger());
         self.recovery_time = self.await_recovery(if has_operator { OPERATOR_DELAY } else { Duration::ZERO }).await?;
         self.within(PROGRESS_TIMEOUT, "an admin operation did not complete", running.operators_stopped()).await?;
+        self.await_topic_changes().await?;
         if self.scenario.stress {
             self.repeat_failed_changes().await?;
         }
@@ -161,6 +164,31 @@ impl Runner {
         self.cluster.start(spare);
         self.await_recovery(Duration::ZERO).await?;
         if must_repeat { self.await_progress(running, &format!(" after {spare} returned")).await } else { Ok(()) }
+    }
+
+    /// Waits for the steps that create or delete a topic, because the final checks must know which topics exist.
+    async fn await_topic_changes(&mut self) -> Result<(), AbortReason> {
+        let pending: Vec<_> = self.operations.extract_if(.., |sent| sent.operation.changed_topic().is_some()).collect();
+        for sent in pending {
+            let why = format!("the operation '{}' does not end", sent.operation);
+            if let Ok(Err(reason)) = self.within(topics::TIME_MAX + PROGRESS_TIMEOUT, &why, sent.result).await? {
+                self.schedule.omit(sent.step, sent.at.as_nanos(), &reason);
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the meter the rebalances that the coordinators have decided, which no client's history has.
+    fn measure_rebalances(&self) {
+        let shared = self.cluster.shared();
+        let mut shared = shared.borrow_mut();
+        let groups: SortedSet<String> = self.scenario.group_workloads().map(|members| members.group()).collect();
+        let spans_of = |group: &String| {
+            let partition = shared.checker.ledger.metadata.offsets_partition(group);
+            shared.causes.decisions.rebalance_spans(group, partition)
+        };
+        let spans = groups.iter().flat_map(spans_of).collect();
+        shared.meter.set_rebalances(spans);
     }
 
     fn is_required_by_min_isr(&self, node: i32) -> bool {
@@ -358,7 +386,8 @@ impl Runner {
                 return Some(format!("{} has no new record acknowledged in {name}", ledger.client_name(*writer)));
             }
         }
-        if let Some(tag) = survivors.stuck_record(is_checked) {
+        let is_gone = |topic: &str| self.scenario.changes_topic(topic) && partitions(topic).is_empty();
+        if let Some(tag) = survivors.stuck_record(|topic| is_checked(topic) && !is_gone(topic)) {
             return Some(format!("record {tag} is still waiting for its acknowledgement"));
         }
         let is_written = |topic: &str| writers.iter().any(|(_, written)| *written == topic);

@@ -6,8 +6,10 @@
 
 mod chain;
 mod clients;
+mod delays;
 mod faults;
 mod groups;
+mod keys;
 mod missed;
 mod outages;
 mod partitions;
@@ -15,6 +17,7 @@ mod repeats;
 mod sends;
 mod shares;
 mod throughput;
+mod topics;
 
 use super::{Finding, ending::OfflinePartition};
 use crate::{
@@ -105,6 +108,7 @@ impl Explainer<'_> {
             of_records(Unread),
             of_records(Duplicated),
             of_records(Reordered),
+            of_records(OutcomeName::ReorderedByKey).filter(|it| self.is_above_limit(it.outcome, measured)),
             of_records(Redelivered),
             self.reprocessed(measured),
             self.too_large(measured.outcomes.acknowledged.unwrap_or(0)),
@@ -115,6 +119,7 @@ impl Explainer<'_> {
             self.few_acknowledged(measured),
             measured.write_outage.as_ref().and_then(|outage| self.outage(OutcomeName::WriteOutage, outage, measured)),
             measured.read_outage.as_ref().and_then(|outage| self.outage(OutcomeName::ReadOutage, outage, measured)),
+            self.rebalance_time(measured),
             self.unowned(measured),
             self.latency(OutcomeName::WriteLatency, measured),
             self.latency(OutcomeName::EndToEndLatency, measured),
@@ -201,6 +206,10 @@ impl Explainer<'_> {
             Duplicated => {
                 (word("extra copy of a record", "extra copies of records"), word("is in the log", "are in the log"))
             }
+            OutcomeName::ReorderedByKey => (
+                records,
+                word("was processed after a later one with its key", "were processed after later ones with their keys"),
+            ),
             _ => (records, word("is behind a later one", "are behind later ones")),
         };
         let summary = |place: &str| format!("{count} {noun}{place} {predicate}.");
@@ -228,6 +237,7 @@ impl Explainer<'_> {
             Expired => self.expiry(&affected, finding, measured),
             Skipped => self.skipped(&affected, finding, measured),
             Unread => Finding { cause: self.why_unread(&affected, measured), ..finding },
+            OutcomeName::ReorderedByKey => self.overtaken(&affected, finding, measured),
             Duplicated | Reordered => self.retried(&affected, finding),
             _ => finding,
         })

@@ -24,6 +24,8 @@ struct History {
     /// The generation of each assignment until the first member stopped, and whether a record had been sent by then.
     generations: Vec<(i32, bool)>,
     has_stopped: bool,
+    /// How long each of their rebalances took by the coordinator's own account, in milliseconds.
+    rebalance_times: Vec<u64>,
     /// The events of the members, up to and including the first stop.
     members: Vec<(u64, MemberEvent)>,
     shares: Vec<ShareClientEvent>,
@@ -71,6 +73,13 @@ fn record(scenario: Scenario) -> (RunOutcome, History) {
                     }
                     Some(MemberAction::StoppedPolling) => history.has_stopped = true,
                     _ => {}
+                }
+                if let Some(ReplicaEvent::GroupDecided { decision, .. }) = any.downcast_ref()
+                    && let groups::decision::Decision::RebalanceEnded { took, .. } = decision.what
+                    && !history.has_stopped
+                    && !history.clients.is_empty()
+                {
+                    history.rebalance_times.push(took.as_millis() as u64);
                 }
                 if let Some(ReplicaEvent::BecameLeader { partition: tp, .. }) = any.downcast_ref() {
                     history.leaders.entry((tp.topic_id, tp.partition.0)).or_default().push(envelope.node.0.into());
@@ -154,6 +163,22 @@ impl History {
         let is_waiting = |tag, now| processed_at.get(tag).is_none_or(|at| *at > now);
         let at = |now: u64| all.iter().filter(|(tag, (at, _))| *at <= now && is_waiting(*tag, now)).count();
         all.values().map(|(now, _)| at(*now)).max().unwrap_or(0)
+    }
+
+    /// Counts the records of one producer that the group processed after a later one with their key.
+    fn reordered_by_key(&self, group: &[Poll]) -> usize {
+        let key_of = |wanted: RecordTag| {
+            self.clients.iter().find_map(|(_, event)| match event {
+                ClientEvent::SendInvoked { tag, keyed, .. } if *tag == wanted => keyed.map(|keyed| keyed.key),
+                _ => None,
+            })
+        };
+        let keyed = Vec::from_iter(group.iter().map(|poll| (key_of(poll.tag), poll.tag)));
+        let is_overtaken = |at: &usize| {
+            let (earlier, (key, tag)) = (&keyed[..*at], keyed[*at]);
+            !earlier.contains(&(key, tag)) && earlier.iter().any(|other| other.0 == key && other.1 > tag)
+        };
+        (0..keyed.len()).filter(is_overtaken).count()
     }
 
     fn leader_changes(&self) -> usize {
@@ -265,6 +290,8 @@ impl History {
             OutcomeName::Unread => log.iter().filter(|poll| poll.offset >= passed).count(),
             OutcomeName::Duplicated => log.len() - in_log.len(),
             OutcomeName::Reordered => log.iter().enumerate().filter(is_reordered).count(),
+            OutcomeName::ReorderedByKey => self.reordered_by_key(&group),
+            OutcomeName::RebalanceTime => return self.rebalance_times.iter().copied().max().unwrap_or(0),
             OutcomeName::Skipped => {
                 log.iter().filter(|poll| poll.offset < passed && !processed.contains(&poll.tag)).count()
             }
@@ -298,7 +325,8 @@ impl History {
 #[test]
 fn each_outcome_is_positive_in_some_scenario_and_equals_its_recount_in_all() {
     let mut positive = SortedSet::new();
-    let names = "duplicated expired failed given-up lost moved offline reordered reprocessed skipped torn unread";
+    let names = "duplicated expired failed given-up lost moved offline reordered reordered-by-key reprocessed \
+                 skipped torn unread";
     for name in names.split(' ') {
         let has_retention = name == "expired";
         let file = format!("{}/../scenarios/outcomes/{name}.toml", env!("CARGO_MANIFEST_DIR"));
@@ -316,7 +344,10 @@ fn each_outcome_is_positive_in_some_scenario_and_equals_its_recount_in_all() {
             {
                 continue;
             }
-            assert_eq!(measured, history.recount(name, has_retention), "{} in {file}", name.key());
+            // The coordinator has a clock of its own, and times a start before its commit.
+            let tolerance = if name == OutcomeName::RebalanceTime { 60 } else { 0 };
+            let recounted = history.recount(name, has_retention);
+            assert!(measured.abs_diff(recounted) <= tolerance, "{} in {file}: {measured}, not {recounted}", name.key());
             let negligible = if name.is_time() { 1_000 } else { 0 };
             if measured > negligible {
                 positive.insert(name);

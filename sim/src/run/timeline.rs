@@ -148,6 +148,7 @@ impl Runner {
                 nodes.retain(|id| down.contains(id) && !self.cluster.is_lost(*id));
                 nodes.first().ok_or(SkipReason::Impossible("none of its nodes is down"))?;
                 for id in &nodes {
+                    self.cluster.reconfigure(*id, &self.scenario.timeline[number].properties);
                     self.cluster.start(*id);
                 }
             }
@@ -194,6 +195,7 @@ impl Runner {
         let api = step.api_key();
         let disk_delays = step.disk_delays();
         let overlaps = fault.overlaps;
+        let properties = step.properties.clone();
         let mut result = Ok(());
         while !nodes.is_empty() {
             let node = nodes.remove(0);
@@ -208,6 +210,7 @@ impl Runner {
                     clients,
                     api,
                     overlaps,
+                    properties: &properties,
                 };
                 let began = match is_scripted && other == Some(node) {
                     true => Err(SkipReason::Impossible("'node' and 'other' select the same node")),

@@ -1,6 +1,6 @@
 //! Pure. Finds what stays within its limit only because the run ends: a backlog that grows, or a disk that fills.
 
-use crate::{recording::causes::Causes, time::SimTime, workloads::partition_of_key};
+use crate::{recording::causes::Causes, time::SimTime};
 use history::outcomes::{
     Measurements,
     OutcomeName::{EndToEndLatency, Lag, WriteLatency},
@@ -170,10 +170,11 @@ fn partition_rates(scenario: &Scenario, topic: &str) -> Option<Vec<f64>> {
     for (number, writer) in (1..).zip(scenario.clients()).filter(|(_, writer)| writer.topic() == topic) {
         let Some(traffic) = steady_traffic(writer) else { continue };
         let rate = f64::from(scenario.lasting_rate(number).unwrap_or(traffic.rate_per_s));
-        let is_hashed = writer.kind() == WorkloadKind::Produce && scenario.cluster.defaults != Defaults::Short;
-        if let Some(keys) = traffic.keys.filter(|keys| is_hashed && *keys <= HASHED_KEYS_MAX) {
+        let partitioner = writer.options(scenario.cluster.defaults).partitioner();
+        let keys = traffic.keys.filter(|keys| writer.kind() == WorkloadKind::Produce && *keys <= HASHED_KEYS_MAX);
+        if let Some((keys, partitioner)) = keys.zip(partitioner) {
             for key in 0..keys {
-                rates[partition_of_key(key, partitions).0 as usize] += rate / f64::from(keys);
+                rates[partitioner.partition(&key.to_be_bytes(), partitions).0 as usize] += rate / f64::from(keys);
             }
         } else {
             for of_partition in &mut rates {

@@ -1,8 +1,9 @@
 //! A standalone consumer that reads all partitions of a topic from the beginning and then tails them. After the
 //! producers have stopped, it reads to the end.
 
-use super::{ClientSpec, on_poll_error, processing::RecordProcessor};
-use client::{PartitionName, cluster::Cluster, consumer::Consumer};
+use super::{ADMIN_TIMEOUT, ClientSpec, on_poll_error, processing::RecordProcessor};
+use crate::operations::topics;
+use client::{PartitionName, admin::Admin, cluster::Cluster, consumer::Consumer};
 use history::clients::{emit_positions, partitions_of};
 use runtime::time;
 use scenario::ConsumeWorkload;
@@ -27,6 +28,10 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ConsumeW
             assigned = all;
         }
         if spec.signals.stopping.is_requested() {
+            let admin = || Admin::new(cluster.clone(), ADMIN_TIMEOUT);
+            if spec.may_lack_topic && topics::is_missing(&admin(), &workload.topic).await {
+                break;
+            }
             let has_reached = |(partition, end)| consumer.position(&partition).is_some_and(|at| at.offset >= end);
             let ends = consumer.end_offsets(&assigned, 2 * POLL_TIMEOUT).await;
             let is_late = time::now() >= processor.gives_up_at();

@@ -7,9 +7,13 @@
 mod handler;
 
 use super::{ClientSpec, Signals, on_poll_error, processing::RecordProcessor, with_topic_id};
-use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition};
+use crate::{
+    event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition},
+    operations::topics,
+};
 use client::{
     PartitionName,
+    admin::Admin,
     cluster::{Cluster, ClusterOptions},
     consumer::{
         Consumer, ConsumerError, ConsumerProtocol, GroupError, GroupOptions, GroupProtocol, InstanceId,
@@ -88,6 +92,8 @@ pub(super) struct GroupProgress {
     clients: Lock<SortedSet<Arc<str>>>,
     /// The topic that their workloads name. A pattern subscription may match others as well.
     topic: String,
+    /// The topics that steps create or delete.
+    changing: SortedSet<String>,
     /// The bootstrap addresses and the login of the members.
     cluster: ClusterOptions,
 }
@@ -130,7 +136,8 @@ pub(super) fn new_progress(scenario: &Scenario, group: &str, topic: &str, cluste
     let is_member = |other: &&Workload| is_steady(other) && other.group() == group && other.reads(topic);
     let size = scenario.initial_clients().filter(is_member).count();
     let topic = topic.to_owned();
-    let count = scenario.topic(&topic).map_or(0, |topic| topic.partitions);
+    let count = scenario.initial_topics().find(|initial| initial.name == topic).map_or(0, |topic| topic.partitions);
+    let changing = scenario.timeline.iter().filter_map(|step| step.changed_topic()).map(str::to_owned).collect();
     let uncommitted = (0..count).map(|index| PartitionName::new(&topic, PartitionIndex(index))).collect();
     let forming = FormingGroup {
         size,
@@ -142,7 +149,7 @@ pub(super) fn new_progress(scenario: &Scenario, group: &str, topic: &str, cluste
     let read = Lock::new(LockRank::GroupProgress, SortedMap::new());
     let forming = Lock::new(LockRank::GroupProgress, forming);
     let clients = Lock::new(LockRank::GroupProgress, SortedSet::new());
-    Arc::new(GroupProgress { read, forming, clients, topic, cluster })
+    Arc::new(GroupProgress { read, forming, clients, topic, changing, cluster })
 }
 
 impl GroupProgress {
@@ -183,23 +190,27 @@ impl GroupProgress {
     }
 
     /// Returns the current partitions of the group's topics. It uses a separate client, because the members must
-    /// discover added partitions without help. The result is empty if the cluster does not respond.
-    async fn partitions(&self) -> Vec<NamedPartition> {
+    /// discover added partitions without help. The result is `None` if the cluster does not respond.
+    async fn partitions(&self) -> Option<Vec<NamedPartition>> {
         let mut topics: SortedSet<Arc<str>> = self.read.lock().keys().map(|at| at.topic.clone()).collect();
         topics.insert(self.topic.as_str().into());
         let cluster = self.new_client();
         let mut all = Vec::new();
         for topic in topics {
+            let admin = || Admin::new(cluster.clone(), API_TIMEOUT);
+            if self.changing.contains(&*topic) && topics::is_missing(&admin(), &topic).await {
+                continue;
+            }
             let found = cluster.topic(&topic, API_TIMEOUT / 5).await;
             let count = found.map_or(0, |found| found.partitions.len() as i32);
             if count == 0 && *topic == *self.topic {
-                all.clear();
-                break;
+                cluster.close();
+                return None;
             }
             all.extend((0..count).map(|at| with_topic_id(&cluster, PartitionName::new(&topic, PartitionIndex(at)))));
         }
         cluster.close();
-        all
+        Some(all)
     }
 }
 
@@ -370,17 +381,13 @@ impl MemberProcess {
         self.progresses.iter().find(|progress| progress.topic == topic).unwrap_or(&self.progresses[0])
     }
 
-    /// Returns the current partitions of the member's topics, or none if the cluster does not respond.
-    async fn all_partitions(&self) -> Vec<NamedPartition> {
+    /// Returns the current partitions of the member's topics, unless the cluster does not respond.
+    async fn all_partitions(&self) -> Option<Vec<NamedPartition>> {
         let mut all = Vec::new();
         for progress in &self.progresses {
-            let partitions = progress.partitions().await;
-            if partitions.is_empty() {
-                return partitions;
-            }
-            all.extend(partitions);
+            all.extend(progress.partitions().await?);
         }
-        all
+        Some(all)
     }
 
     /// Polls until the member's lifetime expires or the run stops. Returns `true` if the run is stopping.
@@ -389,14 +396,14 @@ impl MemberProcess {
         let lifetime = if rand::range(0..SHORT_LIVED_EVERY) == 0 { SHORT_LIFETIME_MS } else { LIFETIME_MS };
         let until = time::now() + Duration::from_millis(rand::range(lifetime));
         let mut rebalance_at = None;
-        let mut all = Vec::new();
+        let mut all = None;
         while !termination.is_received() {
             if stopping.is_requested() {
                 let ends_at = self.processor.gives_up_at();
-                if all.is_empty() {
+                if all.is_none() {
                     all = self.all_partitions().await;
                 }
-                if time::now() >= ends_at || self.has_read_everything(&all).await {
+                if time::now() >= ends_at || self.has_read_everything(all.as_deref()).await {
                     break;
                 }
             } else if !begun.is_requested() {
@@ -496,19 +503,22 @@ impl MemberProcess {
             // Use the position, because it also advances past deleted records.
             let offset = self.consumer.position(&partition).map_or(Offset::ZERO, |position| position.offset);
             let partition = with_topic_id(&self.cluster, partition);
-            let mut progress = self.progress_in(&partition.topic).read.lock();
-            let read = progress.entry(partition).or_insert(Offset::ZERO);
-            *read = offset.max(*read);
+            let progress = self.progress_in(&partition.topic);
+            // Until its reset, a position in a topic that was created again can still be that of the deleted one.
+            let may_go_back = progress.changing.contains(&*partition.topic);
+            let mut positions = progress.read.lock();
+            let read = positions.entry(partition).or_insert(Offset::ZERO);
+            *read = if may_go_back { offset } else { offset.max(*read) };
         }
     }
 
     /// Returns whether the group has reached the end offset of every partition in `all`.
-    async fn has_read_everything(&self, all: &[NamedPartition]) -> bool {
-        let names: Vec<PartitionName> = all.iter().map(NamedPartition::name).collect();
+    async fn has_read_everything(&self, all: Option<&[NamedPartition]>) -> bool {
+        let names: Vec<PartitionName> = all.into_iter().flatten().map(NamedPartition::name).collect();
         let Ok(ends) = self.consumer.end_offsets(&names, API_TIMEOUT / 5).await else { return false };
         let read =
             |at: &NamedPartition| self.progress_in(&at.topic).read.lock().get(at).copied().unwrap_or(Offset::ZERO);
-        !all.is_empty() && all.iter().all(|at| ends.get(&at.name()).is_some_and(|end| read(at) >= *end))
+        all.is_some_and(|all| all.iter().all(|at| ends.get(&at.name()).is_some_and(|end| read(at) >= *end)))
     }
 
     /// Commits the consumed offsets, unless auto-commit is on. Returns `true` only if a synchronous commit succeeded.

@@ -28,7 +28,7 @@ pub fn drain(
     let shared = world.shared();
     let partitions_of = |topic: &TopicSpec| {
         let image = &shared.borrow().checker.ledger.metadata.image;
-        image.topic_by_name(&topic.name).map_or(0, |found| found.partition_count() as i32).max(topic.partitions)
+        image.topic_by_name(&topic.name).map_or(0, |found| found.partition_count() as i32)
     };
     let (names, partitions) = to_drain(scenario, partitions_of);
     let reads_committed = scenario.has_transactions().then_some(transactions_have_ended);
@@ -68,15 +68,20 @@ pub fn probe_brokers(world: &mut SimCluster) -> impl Future<Output = Result<(), 
 /// Like [`drain`], but uses the given client, in either the simulated or the real runtime.
 ///
 /// # Errors
-/// Fails if retention cannot be disabled or a record cannot be produced. Reads are retried indefinitely.
+/// Fails if no broker lists the topics, retention cannot be disabled or a record cannot be produced. Reads are retried
+/// indefinitely.
 pub async fn drain_with(cluster: Cluster, scenario: &Scenario, lost: Vec<PartitionName>) -> Result<(), String> {
-    let (names, partitions) = to_drain(scenario, |topic| topic.partitions);
+    let listed = Admin::new(cluster.clone(), ADMIN_TIMEOUT).list_topics().await.map_err(|error| error.to_string())?;
+    let partitions_of =
+        |topic: &TopicSpec| listed.iter().find(|found| found.name == topic.name).map_or(0, |it| it.partitions as i32);
+    let (names, partitions) = to_drain(scenario, partitions_of);
     drain::run(cluster, names, partitions, lost, scenario.has_transactions().then_some(true)).await
 }
 
 /// Returns the topics that have retention configured, and all partitions that must exist at the end of the run.
 fn to_drain(scenario: &Scenario, partitions_of: impl Fn(&TopicSpec) -> i32) -> (Vec<String>, Vec<PartitionName>) {
-    let topics = &scenario.topics;
+    let is_gone = |topic: &TopicSpec| scenario.changes_topic(&topic.name) && partitions_of(topic) == 0;
+    let topics = || scenario.topics.iter().filter(|topic| !is_gone(topic));
     let is_limit = |key: &String| key.starts_with("log.retention.") && key != "log.retention.check.interval.ms";
     let is_inherited = scenario.cluster.property_names().iter().any(is_limit)
         || scenario.config_changes().any(|change| is_limit(&change.key));
@@ -88,12 +93,12 @@ fn to_drain(scenario: &Scenario, partitions_of: impl Fn(&TopicSpec) -> i32) -> (
         let mut keys = later.map(|(key, _)| key).chain(topic.properties.keys());
         is_inherited || keys.any(|key| key.starts_with("retention."))
     };
-    let names = topics.iter().filter(has_retention).map(|topic| topic.name.clone()).collect();
+    let names = topics().filter(has_retention).map(|topic| topic.name.clone()).collect();
     let of_topic = |topic: &TopicSpec| {
-        let count = partitions_of(topic);
+        let count = partitions_of(topic).max(topic.partitions);
         (0..count).map(|partition| PartitionName::new(&topic.name, PartitionIndex(partition))).collect::<Vec<_>>()
     };
-    (names, topics.iter().flat_map(of_topic).collect())
+    (names, topics().flat_map(of_topic).collect())
 }
 
 /// Runs `program` on a new client host, and returns a channel for its result.

@@ -59,6 +59,7 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ProduceW
     let partitions = spec.topic.partitions;
     let stopping = &spec.signals.stopping;
     let options = spec.options.producer();
+    let partitioner = spec.options.partitioner();
     let is_acks_all = options.acks == Acks::All;
     let safe = options.idempotent;
     let producer = Producer::new(cluster.clone(), options);
@@ -84,8 +85,8 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ProduceW
         let keyed = traffic.keys.map(|keys| RecordKey::from_tag(tag, keys));
         // After the timeline, the liveness check needs a new record in every partition.
         let is_probing = spec.workload.is_endless() && spec.signals.healed.is_requested();
-        let partition = match keyed {
-            Some(keyed) if spec.hashes_keys && !is_probing => partition_of_key(keyed.key, partitions),
+        let partition = match keyed.zip(partitioner) {
+            Some((keyed, partitioner)) if !is_probing => partitioner.partition(&keyed.key.to_be_bytes(), partitions),
             _ => PartitionIndex((operation % partitions as u64) as i32),
         };
         let to = with_topic_id(&cluster, PartitionName::new(&workload.topic, partition));
@@ -116,11 +117,6 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ProduceW
     }
     // Let the spawned tasks report the last outcomes: they are cancelled when this program ends.
     time::sleep(Duration::from_millis(1)).await;
-}
-
-/// Returns the partition to which Kafka's default partitioner sends one of a workload's keys.
-pub(crate) fn partition_of_key(key: u32, partitions: i32) -> PartitionIndex {
-    producer::partitioner::for_key(&key.to_be_bytes(), partitions)
 }
 
 /// Returns a time up to `spread` from now, or `None` if there is no spread. It is rounded, so that some are equal.

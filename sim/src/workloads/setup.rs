@@ -46,11 +46,11 @@ fn is_ready(world: &SimCluster, scenario: &Scenario) -> bool {
                 && found.partitions().all(|(_, state)| state.isr.len() == replicas && state.leader.is_some())
         })
     };
-    world.nodes().into_iter().all(has_acls) && scenario.topics.iter().all(is_healthy)
+    world.nodes().into_iter().all(has_acls) && scenario.initial_topics().all(is_healthy)
 }
 
 /// Creates a topic whose `replicas` is set, retrying until the cluster is up.
-pub(super) async fn create(admin: &Admin, topic: &TopicSpec) -> Result<(), String> {
+pub(crate) async fn create(admin: &Admin, topic: &TopicSpec) -> Result<(), String> {
     let replicas = topic.replicas.expect("the replication factor was resolved");
     let mut wanted = NewTopic { configs: topic.configs(), ..NewTopic::new(&topic.name, topic.partitions, replicas) };
     for (index, brokers) in (0..).zip(&topic.assignment) {
@@ -74,11 +74,6 @@ pub(super) async fn create(admin: &Admin, topic: &TopicSpec) -> Result<(), Strin
     }
 }
 
-/// Returns a topic with the replication factor that it inherits from the scenario.
-pub(super) fn resolved(scenario: &Scenario, topic: &TopicSpec) -> TopicSpec {
-    TopicSpec { replicas: Some(scenario.replicas(topic)), ..topic.clone() }
-}
-
 /// Creates the scenario's topics, share groups, quotas and ACLs, retrying until the cluster is up.
 ///
 /// # Errors
@@ -93,8 +88,8 @@ pub async fn create_topics(cluster: Cluster, scenario: &Scenario) -> Result<(), 
             time::sleep(Duration::from_millis(50)).await;
         }
     }
-    for topic in scenario.topics.iter().chain(&scenario.offsets_topic) {
-        create(&admin, &resolved(scenario, topic)).await?;
+    for topic in scenario.initial_topics().chain(&scenario.offsets_topic) {
+        create(&admin, &scenario.resolved(topic)).await?;
     }
     while scenario.cluster.secured && admin.create_acls(&application_acls(scenario)).await.is_err() {
         time::sleep(Duration::from_millis(200)).await;

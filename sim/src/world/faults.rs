@@ -9,7 +9,7 @@ use crate::{
     world::{SimCluster, SkipReason},
 };
 use protocol::api::ApiKey;
-use scenario::{ClientSplit, DiskDelays, fault::FaultKind, rolling_restart::RollingRestart};
+use scenario::{ClientSplit, DiskDelays, PropertyMap, fault::FaultKind, rolling_restart::RollingRestart};
 
 mod bridge;
 mod client_cut;
@@ -82,6 +82,8 @@ pub struct FaultTarget<'a> {
     pub api: Option<ApiKey>,
     /// For a deployment: whether the client `other` starts before `node` stops.
     pub overlaps: bool,
+    /// For a restart: the server properties with which the nodes start again.
+    pub properties: &'a PropertyMap,
 }
 
 impl FaultTarget<'_> {
@@ -174,12 +176,15 @@ pub struct Fault {
     pub(crate) roll: Option<RollingRestart>,
     /// Edits the configuration of a node that the rolling restart is about to stop.
     reconfigure: fn(&mut SimCluster, i32),
+    /// The server properties with which the rolling restart starts each node.
+    properties: PropertyMap,
 }
 
 impl Fault {
     /// Creates a fault that leaves nothing to heal.
     fn new(impairs: Impairment, text: FaultText) -> Self {
-        Self { text, impairs, end: Box::new(|_| EndResult::Done), roll: None, reconfigure: |_, _| () }
+        let end = Box::new(|_: &mut SimCluster| EndResult::Done);
+        Self { text, impairs, end, roll: None, reconfigure: |_, _| (), properties: PropertyMap::new() }
     }
 
     fn on_node(node: i32, text: FaultText) -> Self {
@@ -221,7 +226,7 @@ impl Fault {
     /// Heals the fault, or takes the next step towards healing it.
     pub fn end(&mut self, cluster: &mut SimCluster) -> EndResult {
         match &mut self.roll {
-            Some(roll) => rolling_restart::advance(roll, cluster, self.reconfigure),
+            Some(roll) => rolling_restart::advance(roll, cluster, self.reconfigure, &self.properties),
             None => (self.end)(cluster),
         }
     }

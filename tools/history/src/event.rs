@@ -6,6 +6,7 @@ mod raw;
 mod reader;
 mod rejection;
 mod share;
+mod topic;
 mod transaction;
 
 pub use client::PartitionName;
@@ -15,6 +16,7 @@ pub use raw::{BadBatch, RawReply, RawRequest};
 pub use reader::{Application, ReaderAction, ReaderEvent};
 pub use rejection::RejectionCause;
 pub use share::{AcknowledgeReply, ShareAction, ShareClientEvent, ShareDelivery};
+pub use topic::{TopicAction, TopicEvent};
 pub use transaction::{TransactionAction, TransactionEvent, TransactionName};
 
 use protocol::ids::{Offset, PartitionIndex, TopicId, TopicPartition};

@@ -6,14 +6,17 @@
 
 mod delays;
 mod fates;
+mod key_order;
 mod log;
 mod meter;
 mod outages;
 mod ownership;
 mod reads;
+mod rebalance_times;
 mod rebalances;
 mod scope;
 mod shares;
+mod topics;
 mod transactions;
 
 pub use delays::DelaySeries;
@@ -23,6 +26,7 @@ pub use meter::{MeasuredRecord, Measurements, OutcomeMeter};
 pub use outages::{Outage, WaitingClient};
 pub use ownership::{JoiningMember, OwnerPeriod, OwnerPeriods, OwnerState, PartitionOwner};
 pub use reads::{AbandonedTopic, Processing, Repetition};
+pub use rebalance_times::RebalanceSpan;
 pub use scope::Scope;
 
 use serde::{Deserialize, Serialize};
@@ -96,6 +100,9 @@ macro_rules! with_outcomes {
             duplicated: Duplicated duplicated false,
             /// Records behind a later one of the same producer and partition. The default is 0.
             reordered: Reordered reordered false,
+            /// Records that a group or a consumer processed after a later one with the same key, from any partition.
+            /// The default is any, but 0 if a step adds partitions to a topic with keys, unless `reordered` is allowed.
+            reordered_by_key: ReorderedByKey reordered_by_key false,
             /// Records that a group or a consumer passed without processing them, while they were in the log. The
             /// default is 0.
             skipped: Skipped skipped false,
@@ -137,6 +144,9 @@ macro_rules! with_outcomes {
             lag: Lag lag false,
             /// The rebalances that the `group` workloads completed after they had formed. The default is any.
             rebalances: Rebalances rebalances false,
+            /// The longest rebalance of a `group` workload, from its first start until its coordinator has stored its
+            /// end. A single value is the maximum. The default is any.
+            rebalance_time: RebalanceTime rebalance_time_ms true,
             /// Times that a group assigned a partition to another consumer than its previous owner. The default is any.
             moved: Moved moved false,
             /// The time in which the partitions of a group had no running owner, summed over the partitions. A single
@@ -173,6 +183,8 @@ impl OutcomeName {
         use OutcomeName::{Acknowledged, Failed, Lag, LeaderChanges, Rebalances, Redelivered, Reprocessed};
         !self.is_time()
             && !self.is_about_owners()
+            // Many applications have keys only to spread their records.
+            && self != Self::ReorderedByKey
             && !matches!(self, Acknowledged | Reprocessed | Redelivered | Failed | Lag | Rebalances | LeaderChanges)
     }
 

@@ -24,8 +24,8 @@ use std::{cmp::Reverse, fmt};
 
 use OutcomeName::{
     AbortedReads, Acknowledged, DeadLettered, Duplicated, EndToEndLatency, Expired, Failed, GivenUp, Lag, Lost,
-    Offline, ReadOutage, Rebalances, Redelivered, Reordered, Reprocessed, Skipped, Torn, Unread, WriteLatency,
-    WriteOutage,
+    Offline, ReadOutage, RebalanceTime, Rebalances, Redelivered, Reordered, Reprocessed, Skipped, Torn, Unowned,
+    Unread, WriteLatency, WriteOutage,
 };
 
 const REQUEST_SIZE: &str = "producer.max.request.size>=10485760";
@@ -97,7 +97,7 @@ const TIMEOUTS: &[Candidate] = &[
     (OUTAGES, &["server.zookeeper.session.timeout.ms<=6000"]),
     (&[WriteOutage], &["server.replica.lag.time.max.ms<=10000"]),
     (
-        &[ReadOutage, OutcomeName::Unowned],
+        &[ReadOutage, RebalanceTime, Unowned],
         &["consumer.session.timeout.ms<=10000", "consumer.heartbeat.interval.ms<=3000"],
     ),
     (&[ReadOutage], &["group.share.record.lock.duration.ms<=15000"]),
@@ -250,7 +250,7 @@ impl OutcomeShift {
         match self.outcome {
             // A run that recovers sooner also ends sooner, with fewer records.
             Acknowledged => self.size() > smaller,
-            name if (OUTAGES.contains(&name) || name == OutcomeName::Unowned) && self.size() < OUTAGE_NOISE_MS => false,
+            WriteOutage | ReadOutage | RebalanceTime | Unowned if self.size() < OUTAGE_NOISE_MS => false,
             name => self.size() > smaller / NOISE_DIVISOR && name.format(self.before) != name.format(self.after),
         }
     }

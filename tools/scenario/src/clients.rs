@@ -9,9 +9,12 @@
 mod assignors;
 mod handling;
 pub(crate) mod keys;
+mod partitioner;
 mod validation;
+mod wording;
 
 pub use handling::{CommitUnit, RecordHandling};
+pub use partitioner::Partitioner;
 
 use crate::{
     ClientSettings, Defaults, Library, PropertyMap, WorkloadKind,
@@ -66,7 +69,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(120);
 const IDEMPOTENT_IN_FLIGHT_MAX: usize = 5;
 
 /// The validated properties of a workload's clients, with the defaults of their library.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientOptions {
     library: Library,
     is_library_named: bool,

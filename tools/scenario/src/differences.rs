@@ -78,7 +78,7 @@ impl Condition {
         match self {
             Self::Fault(kinds) => kinds.iter().any(|kind| run.faults.contains(kind)),
             Self::Property(names) => {
-                let mut stated = scenario.cluster.property_names();
+                let mut stated = scenario.server_property_names();
                 stated.extend(scenario.topics.iter().flat_map(|topic| topic.configs().into_keys()));
                 names.iter().any(|name| stated.contains(*name))
             }

@@ -236,9 +236,9 @@ impl Scenario {
                 reads(&[Group, Share, Consume, Pipeline])
             }
             OutcomeName::EndToEndLatency | OutcomeName::Lag => reads(&[Group, Share, Consume, Pipeline]),
-            OutcomeName::Rebalances | OutcomeName::Moved | OutcomeName::Unowned | OutcomeName::Imbalance => {
-                reads(&[Group])
-            }
+            OutcomeName::Rebalances | OutcomeName::RebalanceTime => reads(&[Group]),
+            OutcomeName::Moved | OutcomeName::Unowned | OutcomeName::Imbalance => reads(&[Group]),
+            OutcomeName::ReorderedByKey => self.keyed_topics_in_order().next().is_some(),
             OutcomeName::Unread => reads(&[Group, Share, Consume]) || self.has_transactions(),
             OutcomeName::Torn | OutcomeName::AbortedReads => self.has_transactions(),
             _ => self.has_workload(&[Produce, Transact]),
@@ -264,9 +264,13 @@ impl Scenario {
             Duplicated if promise == Some(DeliverySemantics::AtLeastOnce) => Bounds::ANY,
             // Without an acknowledged record, no other expectation could be missed.
             Acknowledged => Bounds { min: Some(1), max: None },
-            _ if name.is_harm() => Bounds::exactly(0),
+            _ if self.is_zero_by_default(name) => Bounds::exactly(0),
             _ => Bounds::ANY,
         })
+    }
+
+    fn is_zero_by_default(&self, name: OutcomeName) -> bool {
+        name.is_harm() || (name == OutcomeName::ReorderedByKey && self.risks_key_order())
     }
 
     /// Returns the outcomes of the whole run that differ from their expectations.
@@ -301,6 +305,7 @@ impl Scenario {
             OutcomeName::Torn | OutcomeName::AbortedReads => "a \"transact\" workload",
             _ if !self.has_workload(&[WorkloadKind::Produce, WorkloadKind::Transact]) => "a \"produce\" workload",
             OutcomeName::GivenUp | OutcomeName::DeadLettered | OutcomeName::Redelivered => "a \"share\" workload",
+            OutcomeName::ReorderedByKey => "'keys' to a \"produce\" workload, and a \"group\" workload on its topic",
             _ => "a \"group\" workload and a \"produce\" workload on one topic",
         }
     }

@@ -9,7 +9,7 @@ mod table;
 pub use effects::{ClockEffect, DiskEffect, FaultEffects, NetworkEffect, ProcessEffect};
 pub use table::FaultKind;
 
-use crate::{TimeSpan, error::unknown, quantity::parse_with_unit};
+use crate::{TimeSpan, error::unknown, quantity::parse_with_unit, unsupported};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{fmt, ops::RangeInclusive};
 
@@ -270,7 +270,8 @@ impl<'de> Deserialize<'de> for FaultKind {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let name = String::deserialize(deserializer)?;
         let suggestions = Self::for_users().map(Self::name);
-        Self::from_name(&name).ok_or_else(|| de::Error::custom(unknown("fault", &name, suggestions)))
+        let why = || unsupported::fault(&name).map_or_else(|| unknown("fault", &name, suggestions), str::to_owned);
+        Self::from_name(&name).ok_or_else(why).map_err(de::Error::custom)
     }
 }
 

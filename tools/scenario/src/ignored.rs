@@ -311,7 +311,7 @@ impl Scenario {
     }
 
     /// Returns why a server property has no effect on any of these nodes.
-    fn unused_on_nodes(&self, name: &str, nodes: &[i32]) -> Option<NoEffect> {
+    pub(crate) fn unused_on_nodes(&self, name: &str, nodes: &[i32]) -> Option<NoEffect> {
         use WorkloadKind::{Group, Pipeline, Share, Transact};
         let cluster = &self.cluster;
         let synonyms = keys::broker_key_synonyms(keys::find(ConfigScope::Broker, name)?.name);

@@ -30,6 +30,7 @@ pub mod handover;
 mod ignored;
 pub mod image_variables;
 pub mod impact;
+mod key_order;
 mod library;
 mod matrix;
 mod membership;
@@ -41,6 +42,7 @@ pub mod properties_file;
 mod quantity;
 mod quotas;
 mod rates;
+mod reconfiguration;
 mod removal;
 pub mod rolling_restart;
 pub mod schedule;
@@ -52,6 +54,8 @@ mod step;
 mod time_span;
 mod timeline;
 mod topic;
+mod topic_steps;
+mod unsupported;
 mod verdict;
 mod version;
 mod workload;
@@ -59,7 +63,7 @@ mod workload;
 pub use boundary::Boundary;
 pub use byte_size::ByteSize;
 pub use calls::{CallApi, CountedCalls, Peer};
-pub use clients::{ClientOptions, CommitUnit, RecordHandling};
+pub use clients::{ClientOptions, CommitUnit, Partitioner, RecordHandling};
 pub use cluster::{ClusterSpec, Defaults, FIRST_CONTROLLER, OPEN_PROPERTY, VERSION_LIMIT};
 pub use database::DatabaseAddress;
 pub use error::{InvalidValue, ScenarioError};
@@ -156,7 +160,7 @@ pub struct Scenario {
     #[serde(default)]
     #[schemars(extend("default" = {}))]
     pub cluster: ClusterSpec,
-    /// The topics, which are created after all brokers are up.
+    /// The topics, which are created after all brokers are up, unless a step of the timeline does that.
     #[serde(rename = "topic")]
     pub topics: Vec<TopicSpec>,
     /// `__consumer_offsets`, if the run is to create it with given replicas and configs. Otherwise the first group
@@ -307,8 +311,9 @@ impl Scenario {
     pub fn settles_within(&self) -> Duration {
         /// The time for elections, registration and catching up, once the nodes have noticed the change.
         const RECOVERY: Duration = Duration::from_secs(15);
-        let detection =
-            if self.has_test_timeouts() { 2 * self.cluster.excess_time() } else { self.cluster.detection_time() };
+        let detection = self.most_of_any_cluster(|cluster| {
+            if self.has_test_timeouts() { 2 * cluster.excess_time() } else { cluster.detection_time() }
+        });
         self.expect.settles_within.unwrap_or_default().0.max(RECOVERY + detection)
     }
 
@@ -327,12 +332,15 @@ impl Scenario {
         if self.has_test_timeouts() {
             let of_clients = self.workloads.iter().map(|workload| workload.options(Defaults::Short).excess_time());
             let of_shares = self.share_detection_time().saturating_sub(SHORT_SHARE_TIME);
-            return 2 * (self.cluster.excess_time() + of_shares + of_clients.max().unwrap_or_default());
+            let of_nodes = self.most_of_any_cluster(ClusterSpec::excess_time);
+            return 2 * (of_nodes + of_shares + of_clients.max().unwrap_or_default());
         }
         let of_workload = |workload: &Workload| workload.options(self.cluster.defaults).detection_time();
         let of_clients = self.workloads.iter().map(of_workload).max().unwrap_or_default();
-        let of_coordinator = self.cluster.longest(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS);
-        self.cluster.detection_time() + of_clients + of_coordinator + 2 * self.share_detection_time()
+        let of_nodes = self.most_of_any_cluster(|cluster| {
+            cluster.detection_time() + cluster.longest(broker_keys::GROUP_CONSUMER_SESSION_TIMEOUT_MS)
+        });
+        of_nodes + of_clients + 2 * self.share_detection_time()
     }
 
     fn has_test_timeouts(&self) -> bool {
@@ -362,6 +370,7 @@ impl Scenario {
         for (index, step) in self.timeline.iter().enumerate() {
             self.check_step(step).map_err(|invalid| invalid.within(index).within("timeline"))?;
         }
+        self.check_later_clusters(|cluster| cluster.check().map_err(|invalid| invalid.message))?;
         if self.cluster.secured && !self.can_keep_acls() {
             let message = "a secured cluster needs its ACLs: remove 'restore-quorum'";
             return Err(InvalidValue::at(&["cluster", "secured"], message));

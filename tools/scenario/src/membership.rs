@@ -114,6 +114,11 @@ impl Scenario {
         start.map_or(Duration::ZERO, |change| change.earliest_start())
     }
 
+    /// Returns when a step stops a client for good, unless none does or that depends on a condition.
+    pub(crate) fn planned_stop(&self, client: i32) -> Option<Duration> {
+        self.member_changes().into_iter().find(|change| change.stops == Some(client))?.planned_stop()
+    }
+
     fn clients_except(&self, numbers: Vec<i32>) -> impl Iterator<Item = &Workload> {
         (1..).zip(self.clients()).filter(move |(number, _)| !numbers.contains(number)).map(|(_, workload)| workload)
     }

@@ -30,7 +30,9 @@ pub use situation::{RunFacts, Situation};
 
 use crate::{Defaults, InvalidValue, Scenario, differences, is_default};
 use history::outcomes::{
-    OutcomeName::{self, Acknowledged, EndToEndLatency, Failed, Lag, ReadOutage, Unowned, WriteLatency, WriteOutage},
+    OutcomeName::{
+        self, Acknowledged, EndToEndLatency, Failed, Lag, ReadOutage, RebalanceTime, Unowned, WriteLatency, WriteOutage,
+    },
     Outcomes,
 };
 use schemars::JsonSchema;
@@ -39,7 +41,7 @@ use std::fmt;
 
 /// The outcomes that get worse if a partition is unavailable for longer.
 pub const AVAILABILITY: &[OutcomeName] =
-    &[Acknowledged, Failed, WriteOutage, ReadOutage, WriteLatency, EndToEndLatency, Lag, Unowned];
+    &[Acknowledged, Failed, WriteOutage, ReadOutage, WriteLatency, EndToEndLatency, Lag, RebalanceTime, Unowned];
 /// The outcomes that get worse if a broker or a client has less capacity.
 pub const SPEED: &[OutcomeName] = &[WriteLatency, EndToEndLatency, Lag];
 

@@ -1,8 +1,8 @@
 //! Pure. Admin operations in scenario syntax, such as `elect orders-0` or `reassign orders-0 to 1,2,4`.
 
 use crate::{
-    Boundary, InternalKind, Scenario, as_text::serde_as_text, error::unknown, properties::PropertyOwner,
-    selector::parse_partition,
+    Boundary, InternalKind, Scenario, TopicSpec, as_text::serde_as_text, error::unknown, properties::PropertyOwner,
+    selector::parse_partition, unsupported,
 };
 use client::{PartitionName, admin::ConfigResource};
 use metadata::{
@@ -26,6 +26,10 @@ pub struct DynamicConfigChange {
 /// An admin request that a scenario or a workload sends to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminOperation {
+    /// Creates a topic. A step has only its name, and [`Scenario::actions_of`] adds the rest from its `[[topic]]`.
+    CreateTopic(Box<TopicSpec>),
+    /// Deletes a topic.
+    DeleteTopic(String),
     /// Elects the preferred leader of a partition.
     Elect(PartitionName),
     /// Elects any replica of a leaderless partition, even if it is missing committed records.
@@ -66,8 +70,12 @@ impl FromStr for AdminOperation {
     /// Parses an operation in scenario syntax. The error lists the valid forms.
     fn from_str(text: &str) -> Result<Self, String> {
         let invalid = || {
+            if let Some(why) = unsupported::operation(text) {
+                return why.to_owned();
+            }
             format!(
                 "'{text}' is not an operation: write it as 'elect orders-0', 'elect orders-0 uncleanly', 'reassign orders-0 to 1,2,4', 'cancel orders-0', \
+                 'create topic orders', 'delete topic orders', \
                  'move orders-0 on 2', 'grow orders to 5', 'throttle orders to 2000', 'unthrottle orders', \
                  'set orders min.insync.replicas=2', 'set broker 2 log.roll.ms=5000', \
                  'set all brokers log.roll.ms=5000', 'set group readers consumer.session.timeout.ms=50000', \
@@ -79,6 +87,8 @@ impl FromStr for AdminOperation {
         };
         let words: Vec<&str> = text.split_whitespace().collect();
         let parsed = match &*words {
+            ["create", "topic", name] => Some(Self::CreateTopic(Box::new(TopicSpec::new(name, 1)))),
+            ["delete", "topic", name] => Some(Self::DeleteTopic((*name).into())),
             ["elect", tp] => parse_partition(tp).map(Self::Elect),
             ["elect", tp, "uncleanly"] => parse_partition(tp).map(Self::ElectUncleanly),
             ["unregister", id] => id.parse().ok().map(|id| Self::Unregister(BrokerId(id))),
@@ -186,9 +196,13 @@ fn check_dynamic_key(resource: &ConfigResource, name: &str) -> Result<(), String
     };
     let key = lookup_key(scope, name).map_err(|error| error.to_string())?;
     if scope == ConfigScope::Broker && !dynamic::is_dynamic(key) {
-        return Err(format!("{name} cannot change while a broker runs: remove the step"));
+        return Err(needs_restart(name));
     }
     Ok(())
+}
+
+fn needs_restart(name: &str) -> String {
+    format!("{name} cannot change while a broker runs: write it in the 'properties' of a 'rolling-restart'")
 }
 
 /// Returns the configs whose values are known before the run, and checks the keys of the others.
@@ -212,9 +226,14 @@ impl Scenario {
         self.timeline.iter().filter_map(|step| step.operation.as_ref())
     }
 
-    /// Returns what the operations of the timeline do to dynamic configs.
+    /// Returns what the timeline does to configs. The properties of a restart count as the defaults of all brokers.
     pub fn config_changes(&self) -> impl Iterator<Item = DynamicConfigChange> {
-        self.operations().flat_map(AdminOperation::config_changes)
+        let of_restart = |(key, value): (&String, &String)| DynamicConfigChange {
+            resource: ConfigResource::Broker(None),
+            key: key.clone(),
+            value: Some(value.clone()),
+        };
+        self.operations().flat_map(AdminOperation::config_changes).chain(self.restart_properties().map(of_restart))
     }
 
     /// Checks that the topics, brokers and configs of an operation exist.
@@ -235,9 +254,15 @@ impl Scenario {
             AdminOperation::Reassign(tp, brokers) => {
                 self.check_partition(tp).and_then(|()| brokers.iter().try_for_each(check_broker))
             }
-            AdminOperation::Grow(topic, _) | AdminOperation::Throttle(topic, _) => {
-                self.check_topic_name(topic).map(drop)
-            }
+            // Their rules are about all steps of a topic, which `check_topic_step` compares.
+            AdminOperation::CreateTopic(_) | AdminOperation::DeleteTopic(_) => Ok(()),
+            AdminOperation::Grow(topic, count) => match self.check_topic_name(topic)? {
+                initial if *count < initial => Err(format!(
+                    "{topic} has {initial} partitions, and neither Kafka nor gregor can remove one: write a higher number"
+                )),
+                _ => Ok(()),
+            },
+            AdminOperation::Throttle(topic, _) => self.check_topic_name(topic).map(drop),
             AdminOperation::Set(topic, configs) => {
                 self.check_topic_name(topic)?;
                 let configs = without_boundaries(&ConfigResource::Topic(topic.clone()), configs)?;
@@ -246,6 +271,11 @@ impl Scenario {
             AdminOperation::SetBroker(id, configs) => {
                 id.iter().try_for_each(check_broker)?;
                 let configs = without_boundaries(&ConfigResource::Broker(*id), configs)?;
+                let is_static =
+                    |name: &str| lookup_key(ConfigScope::Broker, name).is_ok_and(|it| !dynamic::is_dynamic(it));
+                if let Some((name, _)) = configs.iter().find(|(name, _)| is_static(name)) {
+                    return Err(needs_restart(name));
+                }
                 dynamic::validate(&configs.iter().cloned().collect()).map_err(|error| error.to_string())?;
                 // Unlike a properties file, a step that cordons one broker names the disks of this run.
                 let mut others = configs.iter().filter(|(name, _)| id.is_none() || name != cordon::KEY);
@@ -285,6 +315,8 @@ impl Scenario {
 impl fmt::Display for AdminOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::CreateTopic(topic) => write!(f, "create topic {}", topic.name),
+            Self::DeleteTopic(name) => write!(f, "delete topic {name}"),
             Self::Elect(name) => write!(f, "elect {name}"),
             Self::ElectUncleanly(name) => write!(f, "elect {name} uncleanly"),
             Self::Cancel(name) => write!(f, "cancel {name}"),
@@ -344,6 +376,8 @@ mod tests {
     #[test]
     fn parse_round_trips_valid_operations_and_rejects_invalid_ones() {
         for words in [
+            "create topic orders",
+            "delete topic orders",
             "elect my-topic-3",
             "elect orders-0 uncleanly",
             "reassign orders-0 to 1,2,4",

@@ -63,11 +63,11 @@ impl Scenario {
         let Self { cluster, topics, .. } = self;
         let per_node = cluster.node_properties.values().chain([&cluster.properties]);
         let configs = topics.iter().map(|topic| &topic.properties).chain(per_node).flat_map(|all| all.iter());
-        let by_configs = configs.map(|(name, value)| removal_by(name, value));
+        let by_configs = configs.chain(self.restart_properties()).map(|(name, value)| removal_by(name, value));
         let deletes = self.has_internal_workload(&[InternalKind::DeleteRecords]);
         let by_workloads = deletes.then_some(RecordRemoval::Deletion);
         let by_operations = self.operations().map(|operation| match operation {
-            AdminOperation::Delete(..) => RecordRemoval::Deletion,
+            AdminOperation::Delete(..) | AdminOperation::DeleteTopic(_) => RecordRemoval::Deletion,
             AdminOperation::Set(_, configs) | AdminOperation::SetBroker(_, configs) => {
                 configs.iter().map(|(name, value)| removal_by(name, value)).max().unwrap_or(RecordRemoval::None)
             }

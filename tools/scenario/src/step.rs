@@ -66,6 +66,10 @@ impl Scenario {
     pub fn actions_of(&self, step: &TimelineStep) -> Vec<StepAction> {
         let Some(kind) = step.fault else {
             return vec![match &step.operation {
+                Some(AdminOperation::CreateTopic(named)) => {
+                    let topic = self.resolved(self.topic(&named.name).expect("the step was validated"));
+                    StepAction::Operation(AdminOperation::CreateTopic(Box::new(topic)))
+                }
                 Some(operation) => StepAction::Operation(operation.clone()),
                 None => StepAction::Restart(step.restart.clone().expect("the step was validated")),
             }];

@@ -3,7 +3,7 @@
 mod amounts;
 
 use crate::{
-    AdminOperation, InjectedError, InvalidValue, NodeSelector, Scenario, StepApi, TimeSpan,
+    AdminOperation, InjectedError, InvalidValue, NodeSelector, PropertyMap, Scenario, StepApi, TimeSpan,
     condition::{Measure, StepCondition},
     fault::{FaultKind, FaultSpec, Parameter, Prerequisite, TargetKind},
     is_default,
@@ -139,7 +139,8 @@ pub struct TimelineStep {
     /// the later one holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_per_s: Option<u32>,
-    /// An admin operation: `elect orders-0`, `elect orders-0 uncleanly`, `reassign orders-0 to 1,2,4`,
+    /// An admin operation: `create topic orders` with the settings of its `[[topic]]`, `delete topic orders`,
+    /// `elect orders-0`, `elect orders-0 uncleanly`, `reassign orders-0 to 1,2,4`,
     /// `cancel orders-0`, `move orders-0 on 2`,
     /// `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`,
     /// `set orders min.insync.replicas=2`, `set broker 2 log.roll.ms=5000`, `set all brokers log.roll.ms=5000`,
@@ -154,6 +155,10 @@ pub struct TimelineStep {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Scalar>")]
     pub restart: Option<NodeSelector>,
+    /// For the faults `restart` and `rolling-restart`, and with the key `restart`: the server properties that each of
+    /// the nodes has from its next start on, such as `{ replica.lag.time.max.ms = 10000 }`. It keeps its other ones.
+    #[serde(skip_serializing_if = "is_default")]
+    pub properties: PropertyMap,
     /// Whether the run passes if this step does not happen, for example because its condition never holds.
     #[serde(skip_serializing_if = "is_default")]
     pub optional: bool,
@@ -184,7 +189,7 @@ impl TimelineStep {
     /// Returns whether the step changes the system under test, instead of breaking a part of it. A sweep keeps such a
     /// step: without it, for example, all versions of an application would run together.
     pub fn changes_system(&self) -> bool {
-        self.changes_members() || self.changes_rate()
+        self.changes_members() || self.changes_rate() || self.changed_topic().is_some() || !self.properties.is_empty()
     }
 
     /// Returns the round that has the step, from 1.
@@ -369,6 +374,8 @@ impl Scenario {
         self.check_rate_change(step)?;
         let is_scripted = self.generated.is_none();
         let at = |key| move |message: String| InvalidValue::at(&[key], message);
+        self.check_topic_step(step).map_err(at("operation"))?;
+        self.check_restart_properties(step)?;
         for (key, condition) in step.conditions() {
             let measure = &condition.measure;
             match measure.partition() {
@@ -384,6 +391,11 @@ impl Scenario {
             let is_target = key == "node" || step.is_deployment();
             let target = step.fault_spec().filter(|_| is_target).map_or(TargetKind::Node, |spec| spec.target);
             let takes_client = matches!(target, TargetKind::Client | TargetKind::Messages);
+            if selector.is_client() && step.fault_spec().is_some_and(|spec| spec.target == TargetKind::Link) {
+                let message = "gregor cannot impair the links of a single client: write 'client-cut' for all clients of \
+                               a broker, or 'client-pause' or 'hold-requests' for this one";
+                return Err(at(key)(message.into()));
+            }
             if selector.is_client() && !takes_client {
                 return Err(at(key)("this step cannot target a client: write 'client-kill' or 'client-pause'".into()));
             }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 const PARTITIONS_MAX: i32 = 10_000;
 
 /// A topic. Unless it has an `assignment`, the controller places its replicas, across racks if the cluster has them.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TopicSpec {
     /// The name by which the rest of the scenario refers to the topic.
@@ -90,6 +90,11 @@ impl Scenario {
         let has_file = self.cluster.copied_from.is_some() || self.cluster.config.is_some();
         let default = if has_file { 1 } else { self.cluster.brokers.min(3) as i16 };
         topic.replicas.or_else(configured).unwrap_or(default)
+    }
+
+    /// Returns a topic with the replication factor that it inherits from the scenario.
+    pub fn resolved(&self, topic: &TopicSpec) -> TopicSpec {
+        TopicSpec { replicas: Some(self.replicas(topic)), ..topic.clone() }
     }
 
     pub(crate) fn check_offsets_topic(&self) -> Result<(), InvalidValue> {

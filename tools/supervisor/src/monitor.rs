@@ -6,7 +6,7 @@
 
 use crate::{LocalCluster, LocalNode, SupervisorError};
 use client::{ClientError, Connection, ConnectionOptions, PartitionName};
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use futures_util::future::select;
 use protocol::{
     coordinator::partition_for,
@@ -52,12 +52,16 @@ pub struct ObservedCluster {
     high_watermarks: SortedMap<PartitionName, Option<i64>>,
     /// For each broker: when the request for its latest report was sent, and the unfenced brokers in it.
     reports: SortedMap<i32, (time::Instant, Vec<i32>)>,
+    /// The topics in the latest report of each broker. A topic that none of them has is deleted.
+    listed: SortedMap<i32, SortedSet<TopicId>>,
 }
 
 impl ObservedCluster {
     pub(crate) fn record_metadata(&mut self, reporter: i32, asked_at: time::Instant, response: &MetadataResponse) {
         let ids = |brokers: &[WireBrokerId]| brokers.iter().map(|id| id.0).collect();
         self.reports.insert(reporter, (asked_at, response.brokers.iter().map(|broker| broker.node_id.0).collect()));
+        self.listed.insert(reporter, response.topics.iter().map(|topic| TopicId(topic.topic_id)).collect());
+        self.partitions.retain(|_, state| self.listed.values().any(|topics| topics.contains(&state.topic_id)));
         for topic in &response.topics {
             let Some(name) = &topic.name else { continue };
             for partition in &topic.partitions {

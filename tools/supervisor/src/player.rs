@@ -203,6 +203,9 @@ impl Player {
             }
             StepAction::Restart(selector) => {
                 let nodes = self.setup.resolve(&selector).await?;
+                for id in nodes.iter().filter(|id| self.setup.cluster.pid(**id).is_none()) {
+                    self.setup.reconfigure(*id, &self.schedule.steps()[index].properties)?;
+                }
                 if self.setup.start(&nodes).await? { Ok(()) } else { Err("none of its nodes is down".into()) }
             }
         }

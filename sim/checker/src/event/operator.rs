@@ -43,6 +43,7 @@ impl OperatorAction {
 
 fn admin_verb(operation: &AdminOperation) -> &'static str {
     match operation {
+        AdminOperation::CreateTopic(_) => "create",
         AdminOperation::Elect(_) | AdminOperation::ElectUncleanly(_) => "elect",
         AdminOperation::Reassign(..) => "reassign",
         AdminOperation::Cancel(_) => "cancel",
@@ -53,7 +54,7 @@ fn admin_verb(operation: &AdminOperation) -> &'static str {
         AdminOperation::Set(..) | AdminOperation::SetBroker(..) | AdminOperation::SetGroup(..) => "set",
         AdminOperation::Unset(..) => "unset",
         AdminOperation::ResetShareGroup(..) => "reset",
-        AdminOperation::Delete(..) | AdminOperation::DeleteShareGroup(..) => "delete",
+        AdminOperation::Delete(..) | AdminOperation::DeleteTopic(_) | AdminOperation::DeleteShareGroup(..) => "delete",
         AdminOperation::Unregister(_) => "unregister",
         AdminOperation::Finalize(..) => "finalize",
     }

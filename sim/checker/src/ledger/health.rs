@@ -127,6 +127,8 @@ impl Disturbance {
 pub struct Health {
     disturbances: Vec<Disturbance>,
     cluster: ClusterSpec,
+    /// The cluster after each step that restarts nodes with other properties.
+    later_clusters: Vec<ClusterSpec>,
     /// The sum of [`WAITS`].
     waits: Duration,
     /// The sum of the delays of the network, and of those that `buggify!` adds.
@@ -182,6 +184,7 @@ fn value_at<T: Copy>(history: Option<&Vec<(SimTime, T)>>, at: SimTime) -> Option
 impl Health {
     pub(super) fn configure(&mut self, scenario: &Scenario) {
         self.cluster = scenario.cluster.clone();
+        self.later_clusters = scenario.later_clusters().into_iter().map(|(_, cluster)| cluster).collect();
         self.replica_lag_max = self.timeout(broker_keys::REPLICA_LAG_TIME_MAX_MS);
         self.allowance = scenario.failover_allowance();
         self.injects_until = if scenario.stress { SimTime::NEVER } else { SimTime::START };
@@ -206,7 +209,7 @@ impl Health {
 
     /// Returns the highest value that a server property in milliseconds has on any node. This is slow: keep the result.
     pub fn timeout(&self, key: BrokerKey<Duration>) -> Duration {
-        self.cluster.longest(key)
+        self.later_clusters.iter().map(|later| later.longest(key)).fold(self.cluster.longest(key), Duration::max)
     }
 
     /// Returns how long a broker may be silent before it is fenced. Without fast failover, the
@@ -217,7 +220,9 @@ impl Health {
     }
 
     pub(super) fn has_fast_failover(&self) -> bool {
-        self.cluster.nodes().into_iter().all(|id| self.cluster.value_on(id, broker_keys::GREGOR_FAST_FAILOVER_ENABLE))
+        self.later_clusters.iter().chain([&self.cluster]).all(|cluster| {
+            cluster.nodes().into_iter().all(|id| cluster.value_on(id, broker_keys::GREGOR_FAST_FAILOVER_ENABLE))
+        })
     }
 
     /// Returns how long it takes to notice the failure of the active controller, and that of a broker or a follower.

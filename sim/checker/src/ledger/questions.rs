@@ -43,7 +43,7 @@ impl Ledger {
 
     /// Asks which value a config key has on a node.
     pub fn configs(&self) -> ConfigView<'_> {
-        ConfigView { ledger: self }
+        ConfigView { ledger: self, former: None }
     }
 
     /// Asks what a reader must find in a log.

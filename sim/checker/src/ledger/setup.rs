@@ -23,6 +23,8 @@ pub struct RunSetup {
     pub controller_properties: Vec<Properties>,
     /// The server properties of each node.
     pub node_properties: SortedMap<BrokerId, Properties>,
+    /// The properties that nodes had before a restart gave them others. What they did then can still show.
+    pub former_properties: Vec<(BrokerId, Properties)>,
     /// Whether the clients write so much that requests may queue behind their records.
     pub has_heavy_load: bool,
     /// The number of log directories of each broker.
@@ -56,7 +58,7 @@ impl RunSetup {
         self.has_limited_disks = cluster.disk_size.is_some();
         self.timestamp_spread =
             scenario.produce_workloads().map(|load| load.timestamp_spread.0).max().unwrap_or_default();
-        self.server_properties = cluster.property_names();
+        self.server_properties = scenario.server_property_names();
         self.failover_allowance = scenario.failover_allowance();
 
         for members in scenario.group_workloads() {
@@ -80,6 +82,14 @@ impl RunSetup {
         }
     }
 
+    /// Records the properties with which a node starts again.
+    pub fn replace_properties(&mut self, node: BrokerId, properties: &Properties) {
+        self.former_properties.extend(self.node_properties.insert(node, properties.clone()).map(|old| (node, old)));
+        for own in self.controller_properties.iter_mut().filter(|own| own.node_id() == Some(node)) {
+            own.clone_from(properties);
+        }
+    }
+
     /// Follows a metadata record, which may override a server property.
     pub(super) fn apply(&mut self, record: &Record) {
         if let Record::Config { resource: ConfigResource::Broker(_), name, .. } = record {
@@ -97,9 +107,10 @@ impl RunSetup {
         self.server_properties.contains(key.name())
     }
 
-    /// Returns the lowest and the highest value of a numeric server property that is not dynamic, among the nodes.
+    /// Returns the lowest and the highest value of a numeric server property that is not dynamic, on any node so far.
     pub fn property_range<T: ConfigValue + Ord>(&self, key: BrokerKey<T>) -> (T, T) {
-        let values = || self.node_properties.values().map(|properties| properties.value(key));
+        let former = self.former_properties.iter().map(|(_, properties)| properties);
+        let values = || self.node_properties.values().chain(former.clone()).map(|properties| properties.value(key));
         let default = || key.default_value();
         (values().min().unwrap_or_else(default), values().max().unwrap_or_else(default))
     }

@@ -3,7 +3,7 @@
 use super::phases::PlayedRun;
 use collections::SortedMap;
 use history::{
-    event::{ProcessStarted, ReaderEvent, ShareClientEvent},
+    event::{ProcessStarted, ReaderEvent, ShareClientEvent, TopicEvent},
     outcomes::{FinalLog, Measurements, OutcomeMeter, Outcomes},
 };
 use protocol::ids::BrokerId;
@@ -49,6 +49,7 @@ impl HistoryRecorder {
                 copy::<ReaderEvent>,
                 copy::<ProcessStarted>,
                 copy::<ShareClientEvent>,
+                copy::<TopicEvent>,
             ];
             if let Some(event) = types.iter().find_map(|copy| copy(event)) {
                 recorded.lock().push((envelope.at, event));
@@ -96,10 +97,16 @@ pub fn describe(history: &[(u64, HistoryEvent)], began_at: u64) -> String {
 /// Returns the result of a run.
 pub fn judge(scenario: &Scenario, history: &[(u64, HistoryEvent)], played: &PlayedRun) -> RunOutcome {
     let mut meter = OutcomeMeter::default();
-    meter.begin_timeline(played.began_at);
-    for (at, event) in history {
+    scenario.begin_measuring(&mut meter, played.began_at);
+    let (during, after) = history.split_at(history.partition_point(|(at, _)| *at < played.ended_at));
+    for (at, event) in during {
         meter.observe(*at, &**event);
     }
+    meter.end_timeline(played.ended_at);
+    for (at, event) in after {
+        meter.observe(*at, &**event);
+    }
+    meter.set_rebalances(played.rebalances.clone());
     let measured = measure(scenario, &meter, played);
     let checker = check(scenario, history, played);
     let omitted = &played.timeline.omitted;

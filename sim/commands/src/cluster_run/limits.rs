@@ -44,7 +44,9 @@ pub fn check(scenario: &Scenario, is_kafka: bool, has_program: bool) -> Result<V
     {
         return Err("--client-program takes neither 'quotas' nor 'bootstrap': omit it".into());
     }
-    if has_program && let Some(step) = scenario.timeline.iter().find(|step| step.changes_rate()) {
+    if has_program
+        && let Some(step) = scenario.timeline.iter().find(|it| it.changes_rate() || it.changed_topic().is_some())
+    {
         return Err(format!("--client-program cannot play the step '{step}': omit it"));
     }
     if is_kafka {
@@ -104,7 +106,7 @@ fn check_for_kafka(scenario: &Scenario) -> Result<(), String> {
         return Err("Kafka rejects the values of defaults = \"short\": write defaults = \"kafka\"".into());
     }
     let of_topics = scenario.topics.iter().flat_map(|topic| topic.configs().into_keys());
-    match scenario.cluster.property_names().into_iter().chain(of_topics).find(|name| !KafkaInstallation::knows(name)) {
+    match scenario.server_property_names().into_iter().chain(of_topics).find(|name| !KafkaInstallation::knows(name)) {
         Some(name) => Err(format!("Kafka has no property '{name}': remove it, or run without --kafka-home")),
         None => Ok(()),
     }

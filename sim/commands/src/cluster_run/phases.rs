@@ -1,8 +1,9 @@
 //! The phases of a run on real processes: the setup, the timeline, the recovery and the final read of all records.
 
-use super::{event_printer, local_clients::LocalClients, programs::ProgramClients};
+use super::{event_printer, local_clients::LocalClients, programs::ProgramClients, rebalances::RebalanceMonitor};
 use cli::output::{CliError, OutputFormat};
 use client::{Cluster, PartitionName};
+use history::outcomes::RebalanceSpan;
 use runtime::{task, time};
 use sim::{
     operations,
@@ -20,6 +21,10 @@ pub(super) const PHASE_TIMEOUT: Duration = Duration::from_secs(120);
 pub struct PlayedRun {
     /// The start of the timeline, in nanoseconds on the clock of the client history.
     pub began_at: u64,
+    /// Its end, on the same clock.
+    pub ended_at: u64,
+    /// The rebalances of the `group` workloads.
+    pub rebalances: Vec<RebalanceSpan>,
     /// The faults that started, and the steps that did not happen.
     pub timeline: PlayedTimeline,
     /// Why the cluster did not recover, or the final read did not finish.
@@ -82,7 +87,7 @@ pub async fn play(
             processes.command("heal");
             processes.stop()
         };
-        return Ok(play_to_end(scenario, &nodes, heal).await);
+        return play_to_end(scenario, &nodes, heal).await;
     }
     let mut hosts = LocalClients::new(nodes);
     let running = workloads::start(&mut hosts, scenario);
@@ -96,31 +101,35 @@ pub async fn play(
             Ok(())
         }
     };
-    Ok(play_to_end(scenario, &nodes, heal).await)
+    play_to_end(scenario, &nodes, heal).await
 }
 
 /// Plays the timeline and the phases after it. `heal` tells the clients that the timeline has ended. It returns the
 /// future that stops them, which is awaited once the cluster has recovered.
-async fn play_to_end<F>(scenario: &Scenario, nodes: &PlayerSetup, heal: impl FnOnce() -> F) -> PlayedRun
+async fn play_to_end<F>(scenario: &Scenario, nodes: &PlayerSetup, heal: impl FnOnce() -> F) -> Result<PlayedRun, String>
 where
     F: Future<Output = Result<(), String>>,
 {
     let leader_changes = || nodes.monitor.observed().leader_changes(|topic| scenario.topic(topic).is_some());
+    let rebalances = RebalanceMonitor::start(scenario, nodes)?;
     let began_at = time::now().as_nanos();
     let changes_in_setup = leader_changes();
     let mut player = Player::new(nodes.clone(), scenario);
     player.play(|| None, None).await;
+    let ended_at = time::now().as_nanos();
     let stop_clients = heal();
     (nodes.log)("HEAL", "all faults end");
     let unsettled = player.heal().await.err();
-    let mut played = PlayedRun { began_at, timeline: player.into_result().await, unsettled, ..PlayedRun::default() };
+    let mut played =
+        PlayedRun { began_at, ended_at, timeline: player.into_result().await, unsettled, ..PlayedRun::default() };
     if played.unsettled.is_none() {
         played.unsettled = Box::pin(settle(scenario, nodes, stop_clients, &mut played)).await.err();
     }
     played.leader_changes = leader_changes() - changes_in_setup;
     let was_killed = |view: &PartitionView| view.replicas.iter().all(|id| played.timeline.killed.contains(id));
     played.killed_all_replicas = nodes.monitor.observed().partitions().any(|(_, view)| was_killed(view));
-    played
+    played.rebalances = rebalances.spans();
+    Ok(played)
 }
 
 /// Starts the nodes that are down, creates the topics, and waits until those are in sync.

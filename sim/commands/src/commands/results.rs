@@ -233,7 +233,9 @@ impl OutcomeTable {
         let mut text = if fits || !has_owners {
             self.block(&columns, true)
         } else {
-            let is_of_groups = |name: OutcomeName| name.is_about_owners() || name == OutcomeName::Rebalances;
+            let is_of_groups = |name: OutcomeName| {
+                name.is_about_owners() || matches!(name, OutcomeName::Rebalances | OutcomeName::RebalanceTime)
+            };
             let mut first = columns.clone();
             first.retain(|column| !column.outcome.is_some_and(is_of_groups));
             let mut second = columns;

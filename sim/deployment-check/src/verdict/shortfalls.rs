@@ -224,6 +224,7 @@ pub(crate) fn harm(outcome: OutcomeName) -> String {
         OutcomeName::Torn => "Transactions are torn".into(),
         OutcomeName::AbortedReads => "Aborted records are read".into(),
         OutcomeName::Rebalances => "The group keeps rebalancing".into(),
+        OutcomeName::RebalanceTime => "A rebalance takes long".into(),
         OutcomeName::Moved => "Partitions move between consumers".into(),
         OutcomeName::Unowned => "Partitions have no consumer".into(),
         OutcomeName::Imbalance => "The consumers' shares are uneven".into(),

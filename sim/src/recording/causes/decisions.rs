@@ -12,19 +12,36 @@ use broker::event::{IsrProposalReason, ReplicaEvent, TransactionEvent as Coordin
 use client::decision::ClientDecision;
 use collections::SortedMap;
 use groups::{decision::Decision, record::Record};
+use history::outcomes::RebalanceSpan;
 use metadata::event::{ControllerEvent, PartitionChange, ResignationReason};
 use protocol::{
     api,
     error_code::ErrorCode,
     ids::{ProducerId, TopicPartition},
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use transactions::decision::CoordinatorDecision;
+
+/// A commit that takes no longer than this is not worth a time of its own.
+const PROMPT_COMMIT: Duration = Duration::from_millis(50);
+
+/// Returns when an event happened. A group coordinator reports a decision only once it is committed, but all except the
+/// end of a rebalance are in effect before.
+pub fn decided_at(observed: &ObservedEvent<'_>) -> SimTime {
+    match observed.event {
+        AnyEvent::Replica(ReplicaEvent::GroupDecided { decision, waited, .. })
+            if *waited > PROMPT_COMMIT && !matches!(decision.what, Decision::RebalanceEnded { .. }) =>
+        {
+            observed.at.saturating_sub(*waited)
+        }
+        _ => observed.at,
+    }
+}
 
 /// A decision or an action, with its time and the node or client that made it.
 #[derive(Clone, Debug)]
 pub struct Dated<T> {
-    /// When it was reported.
+    /// When it happened.
     pub at: SimTime,
     /// The id of the node, or of the client's host.
     pub host: i32,
@@ -88,6 +105,8 @@ pub struct Decisions {
     pub exits: SortedMap<i32, Vec<SimTime>>,
     /// What the coordinators decided about each group.
     pub groups: SortedMap<String, Vec<Dated<Decision>>>,
+    /// When a group coordinator took over each partition of `__consumer_offsets`.
+    coordinator_loads: SortedMap<TopicPartition, Vec<SimTime>>,
     /// When a coordinator deleted the committed offset of each group and partition.
     pub offset_deletions: SortedMap<(String, PartitionName), Vec<SimTime>>,
     /// What the transaction coordinators decided.
@@ -115,7 +134,7 @@ pub struct Decisions {
 impl Decisions {
     /// Records an event, if it is a decision or says who is who.
     pub fn observe(&mut self, observed: &ObservedEvent<'_>) {
-        let at = observed.at;
+        let at = decided_at(observed);
         let host = observed.broker.0;
         match observed.event {
             AnyEvent::Controller(event) => self.controller_event(at, host, event),
@@ -139,6 +158,9 @@ impl Decisions {
             AnyEvent::Replica(ReplicaEvent::GroupDecided { decision, .. }) if !decision.is_routine() => {
                 let what = decision.what.clone();
                 self.groups.entry(decision.group.to_string()).or_default().push(Dated { at, host, what });
+            }
+            AnyEvent::Replica(ReplicaEvent::CoordinatorLoaded { partition, .. }) => {
+                self.coordinator_loads.entry(*partition).or_default().push(at);
             }
             AnyEvent::Replica(ReplicaEvent::GroupsWritten { records, .. }) => {
                 for record in records.iter() {
@@ -173,6 +195,37 @@ impl Decisions {
             }
             _ => {}
         }
+    }
+
+    /// Returns the rebalances of a group that is stored in this partition of `__consumer_offsets`.
+    pub fn rebalance_spans(&self, group: &str, partition: Option<TopicPartition>) -> Vec<RebalanceSpan> {
+        let loads = partition.and_then(|tp| self.coordinator_loads.get(&tp)).map_or(&[][..], Vec::as_slice);
+        let next_load = |after: u64| loads.iter().map(|at| at.as_nanos()).find(|at| *at > after);
+        let mut spans: Vec<RebalanceSpan> = Vec::new();
+        for Dated { at, what, .. } in self.groups.get(group).into_iter().flatten() {
+            let at = at.as_nanos();
+            // Until it ends, a rebalance counts as interrupted by the next coordinator.
+            let is_open = |last: &&mut RebalanceSpan| last.is_interrupted && last.to.is_none_or(|to| to > at);
+            match (what, spans.last_mut().filter(is_open)) {
+                (Decision::RebalanceStarted { .. }, None) => {
+                    spans.push(RebalanceSpan {
+                        group: group.into(),
+                        from: at,
+                        to: next_load(at),
+                        is_interrupted: true,
+                    });
+                }
+                // A new coordinator can end a rebalance of the consumer protocol that it has not started.
+                (Decision::RebalanceEnded { .. }, _) => {
+                    if let Some(last) = spans.last_mut().filter(|last| last.is_interrupted) {
+                        last.to = Some(at);
+                        last.is_interrupted = false;
+                    }
+                }
+                _ => {}
+            }
+        }
+        spans
     }
 
     fn controller_event(&mut self, at: SimTime, host: i32, event: &ControllerEvent) {

@@ -101,7 +101,7 @@ impl GroupStates {
                     }
                 }
             }
-            ReplicaEvent::GroupDecided { partition, decision } if self.is_latest(broker, *partition) => {
+            ReplicaEvent::GroupDecided { partition, decision, .. } if self.is_latest(broker, *partition) => {
                 self.group(&decision.group, *partition).decided(decision, update.at, wording);
             }
             ReplicaEvent::BecameFollower { partition, .. } | ReplicaEvent::Stopped { partition } => {

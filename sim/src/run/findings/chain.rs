@@ -6,7 +6,6 @@
 
 use super::{Explainer, Finding, NOTABLE_OUTAGE, REACTION_TIME};
 use crate::time::SimTime;
-use collections::SortedSet;
 use protocol::wording::{capitalized, counted};
 use std::{cmp::Reverse, ops::Range, time::Duration};
 
@@ -60,8 +59,11 @@ impl Chain {
     /// Returns the chain of the wait that covers most of a period. It is empty unless that is at least half.
     pub fn of_most(waits: &[Wait], period: &Range<SimTime>) -> Self {
         let half = period.end.saturating_since(period.start) / 2;
-        let main = longest(waits, period).filter(|wait| wait.overlap(period) >= half);
-        main.map(|wait| wait.chain.clone()).unwrap_or_default()
+        let main = |is_fallback| {
+            let candidates = waits.iter().filter(|wait| wait.is_fallback == is_fallback);
+            longest(candidates, period).filter(|wait| wait.overlap(period) >= half)
+        };
+        main(false).or_else(|| main(true)).map(|wait| wait.chain.clone()).unwrap_or_default()
     }
 
     /// Adds something that happens at a time.
@@ -111,6 +113,10 @@ impl Chain {
         self.steps.iter().any(|step| step.is_event)
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
     /// Removes what happens after a time.
     pub fn end_at(&mut self, end: SimTime) {
         self.steps.retain(|step| step.at <= end);
@@ -128,12 +134,14 @@ pub(super) struct Wait {
     /// Whether no client can make progress in it. Only such a wait explains an outage that ends before it does, as one
     /// does whose producer gives up.
     pub is_certain: bool,
+    /// Whether it only describes a delay, where other waits have a decision. It explains what none of those does.
+    pub is_fallback: bool,
     pub chain: Chain,
 }
 
 impl Wait {
     pub fn new(from: SimTime, to: SimTime, chain: Chain) -> Self {
-        Self { from: from.min(to), to, reaction: REACTION_TIME, is_certain: false, chain }
+        Self { from: from.min(to), to, reaction: REACTION_TIME, is_certain: false, is_fallback: false, chain }
     }
 
     pub fn overlap(&self, period: &Range<SimTime>) -> Duration {
@@ -157,7 +165,12 @@ fn last_wait<'a>(waits: &'a [Wait], rest: &Range<SimTime>, outage_end: SimTime) 
     let ended = || waits.iter().filter(|wait| wait.to <= outage_end + SAME_TIME);
     let lasting = waits.iter().filter(|wait| wait.is_certain && wait.to >= rest.end);
     let timely = ended().filter(|wait| wait.to + wait.reaction >= rest.end);
-    longest(lasting.chain(timely), rest)
+    let (fallbacks, decided): (Vec<_>, Vec<_>) = lasting.chain(timely).partition(|wait| wait.is_fallback);
+    let fallback = longest(fallbacks, rest).filter(|wait| !wait.overlap(rest).is_zero());
+    // A decision just before the outage has not caused it, if a delay of another kind covers it.
+    let decided = longest(decided, rest).filter(|wait| fallback.is_none() || !wait.overlap(rest).is_zero());
+    decided
+        .or(fallback)
         .or_else(|| ended().filter(|wait| wait.overlap(rest) >= NOTABLE_OUTAGE).max_by_key(|wait| wait.to))
 }
 
@@ -238,23 +251,7 @@ impl Explainer<'_> {
     /// Gives a finding the cause and the settings of a chain.
     pub(super) fn caused_by(&self, finding: Finding, chain: &Chain) -> Finding {
         let settings = chain.settings.iter().map(ToString::to_string).collect();
-        let mut cause = self.sentences(chain);
-        for key in &chain.settings {
-            if let Some(own) = self.library_key(key) {
-                cause = cause.replace(&format!("({key})"), &format!("({own})"));
-            }
-        }
-        Finding { cause, settings, ..finding }
-    }
-
-    /// Returns the key that the user writes for a setting of Java's clients, if it is the same in all clients.
-    fn library_key(&self, setting: &str) -> Option<String> {
-        let mut keys = SortedSet::new();
-        for role in ["producer.", "consumer."] {
-            let found = self.scenario.client_settings(&format!("{role}{setting}"));
-            keys.extend(found.iter().map(|it| it.name.trim_start_matches(role).to_owned()));
-        }
-        keys.pop_first().filter(|_| keys.is_empty())
+        Finding { cause: self.sentences(chain), settings, ..finding }
     }
 }
 

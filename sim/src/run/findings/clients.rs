@@ -142,24 +142,27 @@ impl Explainer<'_> {
         period: &Range<SimTime>,
         measured: &Measurements,
     ) -> Option<Wait> {
-        let Workload::Group(members) = self.workload_of(host)? else { return None };
+        let members = self.workload_of(host)?;
         let ends = waits.iter().map(|wait| wait.to).filter(|to| *to + NOTABLE_OUTAGE <= period.end);
         let from = ends.fold(period.start, SimTime::max);
         let processed = measured.delays.reads.iter().map(|(sent_at, delay)| SimTime::from_nanos(sent_at + delay));
         let count = processed.filter(|at| (from..=period.end).contains(at)).count();
-        let busy = members.processing_time.0 * count as u32;
+        let busy = members.processing_time().0 * count as u32;
         if busy <= period.end.saturating_since(from) / 2 {
             return None;
         }
 
         let mut chain = Chain::default();
         chain.setting("max.poll.records");
+        let reader = match members.kind().joins_group() {
+            true => format!("group {}", members.group()),
+            false => self.names.name(host),
+        };
         let clause = format!(
-            "from {}, group {} is busy: a record takes {}, and a member finishes what it has fetched from one partition \
+            "from {}, {reader} is busy: a record takes {}, and a member finishes what it has fetched from one partition \
              before it turns to the next",
             self.time(from),
-            members.group(),
-            members.processing_time
+            members.processing_time()
         );
         chain.remark(from, clause);
         Some(Wait::new(from, period.end, chain))

@@ -29,7 +29,7 @@ use protocol::{
 use scenario::{Workload, fault::FaultKind};
 use std::{ops::Range, time::Duration};
 
-const GROUP_APIS: &[ApiKey] = &[
+pub(super) const GROUP_APIS: &[ApiKey] = &[
     api::JOIN_GROUP,
     api::SYNC_GROUP,
     api::HEARTBEAT,
@@ -174,7 +174,7 @@ impl Explainer<'_> {
                 None => chain.setting("max.poll.records"),
             }
             chain.setting("max.poll.interval.ms");
-            chain.event(decision.at, format!("{} {}", self.names.name(decision.host), decision.what));
+            chain.event(decision.at, self.client_clause(decision));
         } else if let Some(fault) = death.or_else(|| self.silencing_fault(host?, coordinator, reason, since..at)) {
             // A member that shuts down cleanly works until it leaves.
             if reason.timeout().is_some() {
@@ -187,7 +187,10 @@ impl Explainer<'_> {
         match reason {
             RemovalReason::Left(_) if overrun.is_some() => {}
             RemovalReason::Left(_) if death.is_some() => chain.event(at, format!("{name} leaves group {group}")),
-            _ => chain.event(at, format!("the coordinator removes {name} from group {group}: {}", reason.text())),
+            _ => {
+                let clause = format!("the coordinator removes {name} from group {group}: {}", reason.text());
+                chain.event(at, self.names.coordinator_text(group, &clause));
+            }
         }
         since
     }
@@ -245,7 +248,7 @@ impl Explainer<'_> {
                 }
                 text = format!("{name} joins as a new member");
             } else if let Some(own_reason) = own_reason {
-                text = format!("{name} rejoins, because {own_reason}");
+                text = self.names.in_keys_of(host, &format!("{name} rejoins, because {own_reason}"));
             } else if is_new {
                 text = format!("{name} joins as a new member");
             }
@@ -262,7 +265,7 @@ impl Explainer<'_> {
 
         let name = |member: &GroupMember| self.member_name(group, member, to);
         let took = seconds(wait.took);
-        let mut waited = format!("{took}, until {}", wait.ended_by.text(&name));
+        let mut waited = format!("{took}, until {}", self.names.coordinator_text(group, &wait.ended_by.text(&name)));
         if let Some(timeout) = wait.ended_by.timeout() {
             chain.setting(timeout.key);
             if matches!(wait.ended_by, WaitEnd::InitialDelay(_)) {
@@ -547,7 +550,7 @@ impl Explainer<'_> {
                 let key = if is_classic { "session.timeout.ms" } else { "group.consumer.session.timeout.ms" };
                 let clause =
                     format!("partition {partition} stays assigned to {name}, whose session has not expired ({key})");
-                chain.remark(fault.from, clause);
+                chain.remark(fault.from, self.names.in_keys_of(owner.host, &clause));
                 chain.setting(key);
             }
             waits.push(self.until_recovery(stopped_at, fault, chain));
@@ -561,9 +564,15 @@ impl Explainer<'_> {
         let noticed = self.causes.decisions.clients.iter().find(|decision| {
             decision.at >= created_at
                 && decision.what.group() == Some(group)
-                && matches!(decision.what, ClientDecision::Rejoins { reason: RejoinReason::PartitionCountsChanged, .. })
+                && matches!(
+                    decision.what,
+                    ClientDecision::Rejoins {
+                        reason: RejoinReason::PartitionCountsChanged | RejoinReason::MatchingTopicsChanged,
+                        ..
+                    }
+                )
         })?;
-        if self.owners(group, partition).iter().any(|span| span.from <= noticed.at) {
+        if self.owners(group, partition).iter().any(|span| span.from <= noticed.at && span.to > created_at) {
             return None;
         }
         let mut chain = Chain::default();
@@ -600,6 +609,36 @@ impl Explainer<'_> {
         );
         let finding = self.caused_by(self.finding(OutcomeName::Unowned, from, summary, String::new()), &chain);
         Some(Finding { partition: partition.to_string(), at_seconds: self.seconds(to), ..finding })
+    }
+
+    /// Explains the longest rebalance, if it is above its limit.
+    pub(super) fn rebalance_time(&self, measured: &Measurements) -> Option<Finding> {
+        let outcome = OutcomeName::RebalanceTime;
+        let span = measured.longest_rebalance.as_ref().filter(|_| self.is_above_limit(outcome, measured))?;
+        let group = &span.group;
+        let period = SimTime::from_nanos(span.from)..SimTime::from_nanos(span.to?);
+
+        let mut chain = Chain::default();
+        let hosts = self.hosts_of(&history::event::Application::Group(group.clone()));
+        let mut waits = self.group_coordinator_waits(group, &hosts);
+        waits.extend(self.coordinator_delays(group, &hosts, &period));
+        if let Some(wait) = longest(&waits, &period).filter(|wait| wait.overlap(&period) >= NOTABLE_OUTAGE) {
+            chain.include(&wait.chain);
+        }
+        for rebalance in self.rebalances_of(group).iter().filter(|it| it.from < period.end && it.to > period.start) {
+            chain.include(&self.rebalance_chain(group, rebalance, SimTime::NEVER));
+        }
+        if chain.has_setting(CONSUMER_HEARTBEAT) {
+            let clause = "a partition moves with one heartbeat of its old owner and one of its new owner";
+            chain.remark(period.end, format!("{clause} ({CONSUMER_HEARTBEAT})"));
+        }
+        chain.end_at(period.end + SAME_TIME);
+
+        let took = outcome.format(measured.outcomes.rebalance_time_ms?);
+        let (from, to) = (self.time(period.start), self.time(period.end));
+        let summary = format!("A rebalance of group {group} took {took}, from {from} to {to}.");
+        let finding = self.caused_by(self.finding(outcome, period.start, summary, String::new()), &chain);
+        Some(Finding { at_seconds: self.seconds(period.end), ..finding })
     }
 
     /// Explains rebalances above their limit with the reasons of the first ones, in the group that had most.

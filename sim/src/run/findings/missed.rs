@@ -16,6 +16,12 @@ impl Explainer<'_> {
         let record = expired.records[0];
         let sent_at = SimTime::from_nanos(record.sent_at);
         let reader = &expired.reader;
+        if let Some((topic, at)) = self.deletion_of(expired) {
+            let mut chain = self.hindrance(expired, sent_at..at, measured);
+            chain.event(at, format!("the operator deletes topic {topic}"));
+            chain.remark(at, format!("{reader} has not reached them"));
+            return Finding { at_seconds: self.seconds(at), ..self.caused_by(finding, &chain) };
+        }
         let Some(deleted_at) = record.known_offset().and_then(|offset| self.causes.deleted_at(expired.tp, offset))
         else {
             if record.known_offset().is_none() || self.ledger.compaction.history(expired.tp).is_none() {
@@ -102,7 +108,8 @@ impl Explainer<'_> {
                 _ => {}
             },
         }
-        chain.event(reset.at, format!("{} {}", self.names.name(reset.host), reset.what));
+        self.add_creation(&mut chain, skipped.tp);
+        chain.event(reset.at, self.client_clause(reset));
         Finding { at_seconds: self.seconds(reset.at), ..self.caused_by(finding, &chain) }
     }
 
@@ -149,7 +156,9 @@ impl Explainer<'_> {
 
     fn why_skipped_without_reset(&self, skipped: &Affected<'_>) -> String {
         let mut members = self.scenario.group_workloads().filter(|load| Some(load.group().as_str()) == skipped.group);
-        if self.ledger.losses.has_loss(skipped.tp) {
+        if self.is_created_again(skipped.tp) {
+            "The topic was deleted and created again, and the reader kept its position from the old one.".to_owned()
+        } else if self.ledger.losses.has_loss(skipped.tp) {
             "The log lost records that had been read, and new records took their offsets below the reader's position."
                 .to_owned()
         } else if members.any(|load| load.delivers == DeliverySemantics::AtMostOnce) {

@@ -24,11 +24,11 @@ use protocol::{
 use scenario::{ClientOptions, Workload, fault::FaultKind};
 use std::{ops::Range, time::Duration};
 
-const REQUEST_TIMEOUT: &str = "request.timeout.ms";
+pub(super) const REQUEST_TIMEOUT: &str = "request.timeout.ms";
 pub(super) const METADATA_AGE: &str = "metadata.max.age.ms";
-const READ_APIS: &[ApiKey] =
+pub(super) const READ_APIS: &[ApiKey] =
     &[api::FETCH, api::LIST_OFFSETS, api::OFFSET_FOR_LEADER_EPOCH, api::SHARE_FETCH, api::SHARE_ACKNOWLEDGE];
-const TRANSACTION_APIS: &[ApiKey] =
+pub(super) const TRANSACTION_APIS: &[ApiKey] =
     &[api::INIT_PRODUCER_ID, api::ADD_PARTITIONS_TO_TXN, api::ADD_OFFSETS_TO_TXN, api::END_TXN];
 
 impl Explainer<'_> {
@@ -36,17 +36,22 @@ impl Explainer<'_> {
         let partition = &outage.partition;
         let from = SimTime::from_nanos(outage.from);
         let to = SimTime::from_nanos(outage.to);
-        let length = Some(to - from).filter(|length| *length >= NOTABLE_OUTAGE)?;
-        let tp = self.ledger.metadata.resolve_name(partition)?;
+        let is_missed = self.is_above_limit(outcome, measured);
+        let length = Some(to - from).filter(|length| *length >= NOTABLE_OUTAGE || is_missed)?;
+        let tp = self.partition_at(partition, from)?;
 
         let (client, awaited, waits) = match &outage.client {
             WaitingClient::Writer(writer) => {
                 let host = self.causes.decisions.hosts.get(writer).copied();
                 let name = host.map_or_else(|| "a producer".to_owned(), |host| self.names.name(host));
-                (name, "acknowledgement", self.writer_waits(host.as_slice(), tp, &(from..to)))
+                let mut waits = self.writer_waits(host.as_slice(), tp, &(from..to));
+                self.add_write_delays(&mut waits, host.as_slice(), tp, &(from..to));
+                (name, "acknowledgement", waits)
             }
             WaitingClient::Reader(reader) => {
-                (self.reader_name(reader), "record", self.reader_waits(reader, partition, &(from..to), measured))
+                let mut waits = self.reader_waits(reader, partition, &(from..to), measured);
+                self.add_read_delays(&mut waits, reader, partition, &(from..to));
+                (self.reader_name(reader), "record", waits)
             }
         };
         let summary = format!(
@@ -56,8 +61,11 @@ impl Explainer<'_> {
             self.time(from),
             self.time(to)
         );
-        let finding =
-            self.caused_by(self.finding(outcome, from, summary, String::new()), &self.follow(&waits, from..to));
+        let mut chain = self.follow(&waits, from..to);
+        if chain.is_empty() && is_missed {
+            chain.remark(from, self.why_without_wait(from..to));
+        }
+        let finding = self.caused_by(self.finding(outcome, from, summary, String::new()), &chain);
         let node = state_at(self.states_of(tp), from).and_then(|state| state.leader).map(|id| id.0);
         Some(Finding { partition: partition.to_string(), node, at_seconds: self.seconds(to), ..finding })
     }
@@ -94,8 +102,8 @@ impl Explainer<'_> {
     }
 
     /// Describes the need for a partition of the scenario's own topics.
-    fn dependency<'a>(&self, tp: TopicPartition, clients: &'a [i32], apis: &'a [ApiKey]) -> Dependency<'a> {
-        let topic = self.ledger.metadata.image.topic(tp.topic_id).map_or("a deleted topic", |topic| &topic.name);
+    pub(super) fn dependency<'a>(&self, tp: TopicPartition, clients: &'a [i32], apis: &'a [ApiKey]) -> Dependency<'a> {
+        let topic = self.ledger.metadata.incarnation_of(tp.topic_id).map_or("a deleted topic", |(name, _)| name);
         let name = format!("{topic}-{}", tp.partition);
         Dependency { tp, name, clients, apis, needs_isr: true, replicas_key: "replicas" }
     }
@@ -129,10 +137,25 @@ impl Explainer<'_> {
             let state = (state, "transaction.state.log.replication.factor");
             waits.extend(self.coordinator_waits(state, "the transactions", hosts, TRANSACTION_APIS));
         }
+        waits.extend(self.missing_topic_waits(tp));
         waits.extend(self.own_waits(hosts));
         waits.extend(self.throttle_wait(api::PRODUCE, period));
         waits.extend(options.first().and_then(|options| lingering(options, period)));
         waits
+    }
+
+    /// Returns the hosts that had to read a partition in a period: its owners, or else all clients of the reader.
+    pub(super) fn reading_hosts(&self, reader: &Application, tp: &PartitionName, period: &Range<SimTime>) -> Vec<i32> {
+        let owners = match reader {
+            Application::Standalone(_) => Vec::new(),
+            Application::Group(group) => self.owners_in(group, tp, period),
+        };
+        if owners.is_empty() { self.hosts_of(reader) } else { owners }
+    }
+
+    /// Returns a clause about the decision of a client, with the keys of its library.
+    pub(super) fn client_clause(&self, decision: &Dated<ClientDecision>) -> String {
+        format!("{} {}", self.names.name(decision.host), self.names.decision_text(decision.host, &decision.what))
     }
 
     /// Returns what may have kept a group or a consumer from reading a partition.
@@ -143,12 +166,8 @@ impl Explainer<'_> {
         period: &Range<SimTime>,
         measured: &Measurements,
     ) -> Vec<Wait> {
-        let Some(tp) = self.ledger.metadata.resolve_name(partition) else { return Vec::new() };
-        let owners = match reader {
-            Application::Standalone(_) => Vec::new(),
-            Application::Group(group) => self.owners_in(group, partition, period),
-        };
-        let hosts = if owners.is_empty() { self.hosts_of(reader) } else { owners };
+        let Some(tp) = self.partition_at(partition, period.start) else { return Vec::new() };
+        let hosts = self.reading_hosts(reader, partition, period);
 
         let mut waits = self.partition_waits(&self.dependency(tp, &hosts, READ_APIS));
         match reader {
@@ -215,7 +234,7 @@ impl Explainer<'_> {
         replaced_at: SimTime,
     ) -> Vec<Wait> {
         // A process that ends closes its connections, unless its host loses power.
-        let loses_power = |kind| matches!(kind, FaultKind::PowerLoss | FaultKind::NodeLoss);
+        let loses_power = |kind| matches!(kind, FaultKind::PowerLoss | FaultKind::NodeLoss | FaultKind::DiskReplaced);
         let Some(fault) = failover.fault.filter(|fault| !ends_process(fault) || loses_power(fault.kind)) else {
             return Vec::new();
         };
@@ -246,15 +265,11 @@ impl Explainer<'_> {
             });
             if let Some((decision, after, setting)) = timeout {
                 has_timed_out = true;
-                add(setting.unwrap_or(REQUEST_TIMEOUT), after, decision.at, format!("{name} {}", decision.what));
+                add(setting.unwrap_or(REQUEST_TIMEOUT), after, decision.at, self.client_clause(decision));
             }
             if let Some((at, age)) = self.periodic_refresh(host, replaced_at).filter(|(at, _)| *at < end_of(fault)) {
-                add(
-                    METADATA_AGE,
-                    age,
-                    at,
-                    format!("{name} learns of that, when its metadata expires ({METADATA_AGE})"),
-                );
+                let clause = format!("{name} learns of that, when its metadata expires ({METADATA_AGE})");
+                add(METADATA_AGE, age, at, self.names.in_keys_of(host, &clause));
             }
         }
 
@@ -318,12 +333,16 @@ impl Explainer<'_> {
             }
 
             for partition in (0..topic.partitions).map(|index| PartitionName::new(&topic.name, PartitionIndex(index))) {
-                let Some(tp) = self.ledger.metadata.resolve_name(&partition) else { continue };
+                let Some(tp) = self.partition_at(&partition, period.start) else { continue };
                 if !producers.is_empty() {
-                    waits.extend(self.writer_waits(&producers, tp, &period));
+                    let mut own = self.writer_waits(&producers, tp, &period);
+                    self.add_write_delays(&mut own, &producers, tp, &period);
+                    waits.extend(own);
                 }
                 for reader in &readers {
-                    waits.extend(self.reader_waits(reader, &partition, &period, measured));
+                    let mut own = self.reader_waits(reader, &partition, &period, measured);
+                    self.add_read_delays(&mut own, reader, &partition, &period);
+                    waits.extend(own);
                 }
             }
         }

@@ -365,7 +365,7 @@ impl Explainer<'_> {
         Wait::new(since, state.at, chain)
     }
 
-    fn throttled_moves(&self, tp: TopicPartition) -> &[ThrottledMove] {
+    pub(super) fn throttled_moves(&self, tp: TopicPartition) -> &[ThrottledMove] {
         self.causes.partitions.get(&tp).map_or(&[], |partition| &partition.throttled_moves)
     }
 

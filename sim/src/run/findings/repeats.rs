@@ -45,7 +45,7 @@ impl Explainer<'_> {
         let Some((retry, error, is_idempotent)) = retry else { return finding };
 
         let mut chain = self.obstacle(host, affected.tp, sent_at..retry.at);
-        chain.event(retry.at, format!("{} {}", self.names.name(host), retry.what));
+        chain.event(retry.at, self.client_clause(retry));
 
         if !is_duplicate {
             chain.remark(retry.at, "a later batch is written before it");
@@ -173,7 +173,7 @@ impl Explainer<'_> {
         let is_reset = |decision: &ClientDecision| matches!(decision, ClientDecision::PositionReset { partition: own, .. } if own == partition);
         if let Some(reset) = self.decisions_of(again.host, period.clone()).rfind(|decision| is_reset(&decision.what)) {
             chain.setting("auto.offset.reset");
-            chain.event(reset.at, format!("{} {}", self.names.name(reset.host), reset.what));
+            chain.event(reset.at, self.client_clause(reset));
             return;
         }
         let offsets = self.ledger.metadata.offsets_partition(&earlier.group);
@@ -187,7 +187,7 @@ impl Explainer<'_> {
         let failed = self.decisions_of(earlier.host, owned).find(|decision| is_failed_commit(&decision.what));
         let crash = self.fault_of(earlier.host, ends_process, earlier.to..earlier.to).filter(|_| !earlier.is_revoked);
         if let Some(failed) = failed {
-            chain.event(failed.at, format!("{name} {}", failed.what));
+            chain.event(failed.at, self.client_clause(failed));
         }
         let Some(crash) = crash.filter(|crash| crash.from <= period.end) else {
             self.add_expulsion(chain, earlier, earlier.from..period.end);

@@ -94,7 +94,7 @@ impl Explainer<'_> {
             }
             _ => None,
         })?;
-        let tp = self.ledger.metadata.resolve_name(partition)?;
+        let tp = self.partition_at(partition, decision.at)?;
         let obstacle = |waited| self.obstacle(decision.host, tp, decision.at.saturating_sub(waited)..decision.at);
 
         let mut chain = match reason {
@@ -103,7 +103,7 @@ impl Explainer<'_> {
             // No wait makes an error fatal.
             BatchFailure::Fatal(_) => Chain::default(),
         };
-        chain.event(decision.at, format!("{} {}", self.names.name(decision.host), decision.what));
+        chain.event(decision.at, self.client_clause(decision));
         if let Some(key) = decision.what.setting() {
             chain.setting(key);
         }

@@ -84,7 +84,7 @@ impl Explainer<'_> {
             "a request has one batch for a partition, and a connection has at most {} in flight ({IN_FLIGHT})",
             counted(producer.in_flight_max, "request")
         );
-        chain.remark(wait.start, clause);
+        chain.remark(wait.start, options.in_own_keys(&clause));
         Some(chain)
     }
 

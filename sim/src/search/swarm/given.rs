@@ -83,7 +83,12 @@ fn step(draws: &KeyedRng, given: &Scenario, (nth, kind): (u64, FaultKind), (at, 
     let spec = kind.spec();
     let nodes =
         if spec.target == TargetKind::Broker { (1..=given.cluster.brokers).collect() } else { given.cluster.nodes() };
-    let topic = &given.topics[pick("topic", given.topics.len())];
+    // A topic that steps create or delete can have no leader at the time.
+    let mut topics = Vec::from_iter(given.topics.iter().filter(|topic| !given.changes_topic(&topic.name)));
+    if topics.is_empty() {
+        topics.extend(&given.topics);
+    }
+    let topic = topics[pick("topic", topics.len())];
     let tp = topic.partition(pick("partition", topic.partitions as usize) as i32);
     let racks = given.cluster.rack_names();
     let node = match pick("target", 8) {

@@ -6,8 +6,9 @@ use crate::world::SimCluster;
 /// The `restart` fault. A node that is still shutting down when the fault ends may be killed.
 pub const INJECTOR: Injector = Injector { begin, strength: None, max_duration_ms: 6_000 };
 
-fn begin(cluster: &mut SimCluster, FaultTarget { node, .. }: FaultTarget<'_>) -> BeginResult {
+fn begin(cluster: &mut SimCluster, FaultTarget { node, properties, .. }: FaultTarget<'_>) -> BeginResult {
     cluster.stop_within_budget(node)?;
+    cluster.reconfigure(node, properties);
     let text = FaultText::of(cluster, node, "begins to shut down");
     Ok(Fault::on_node(node, text).ended_by(move |cluster| {
         if cluster.is_up(node) {

@@ -7,7 +7,10 @@ use crate::{
 };
 use protocol::ids::{BrokerId, TopicPartition};
 use runtime::simulation::now_ns;
-use scenario::rolling_restart::{GAVE_UP, RollAction, RolledNode, RollingRestart};
+use scenario::{
+    PropertyMap,
+    rolling_restart::{GAVE_UP, RollAction, RolledNode, RollingRestart},
+};
 
 /// The `rolling-restart` fault. Its parameter is each node's downtime.
 pub const INJECTOR: Injector = Injector { begin, strength: Some((100, 3_000)), max_duration_ms: 1_000 };
@@ -36,13 +39,18 @@ fn begin(cluster: &mut SimCluster, mut target: FaultTarget<'_>) -> BeginResult {
     }
     let text = FaultText::about(format!("a rolling restart of {}", cluster.names.list(&nodes)), "begins").until("ends");
     let fault = Fault::new(Impairment::Nodes(nodes.clone()), text);
-    Ok(Fault { roll: Some(RollingRestart::new(nodes, target.magnitude())), ..fault })
+    Ok(Fault {
+        roll: Some(RollingRestart::new(nodes, target.magnitude())),
+        properties: target.properties.clone(),
+        ..fault
+    })
 }
 
 pub(super) fn advance(
     roll: &mut RollingRestart,
     cluster: &mut SimCluster,
     reconfigure: fn(&mut SimCluster, i32),
+    properties: &PropertyMap,
 ) -> EndResult {
     let Some(id) = roll.node() else {
         return roll.result().map_err(SkipReason::Impossible).map_or_else(EndResult::Incomplete, |()| EndResult::Done);
@@ -54,7 +62,12 @@ pub(super) fn advance(
         _ if cluster.is_stopping(id) => RolledNode::Stopping,
         _ => RolledNode::Down,
     };
-    match roll.advance(now_ns(), node) {
+    let action = roll.advance(now_ns(), node);
+    // Another fault may have stopped the node already, or may start it.
+    if action == RollAction::Stop || node == RolledNode::Down {
+        cluster.reconfigure(id, properties);
+    }
+    match action {
         RollAction::Stop => {
             reconfigure(cluster, id);
             cluster.stop(id);

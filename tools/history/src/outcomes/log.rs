@@ -5,7 +5,7 @@ mod evidence;
 mod tests;
 
 use super::{Fate, MeasuredRecord, meter::Records};
-use crate::event::{NamedPartition, PartitionName, RecordTag};
+use crate::event::{NamedPartition, RecordTag};
 use collections::SortedMap;
 use evidence::PartitionEvidence;
 use protocol::ids::{Offset, TopicId};
@@ -81,13 +81,4 @@ impl FinalPartition {
         let all: SortedMap<Offset, RecordTag> = removed.chain(self.records.iter().copied()).collect();
         all.values().filter_map(|tag| records.get(tag)).collect()
     }
-}
-
-/// Groups records by their partition.
-pub(super) fn by_partition(records: &Records) -> SortedMap<PartitionName, Vec<&MeasuredRecord>> {
-    let mut partitions: SortedMap<_, Vec<_>> = SortedMap::new();
-    for record in records.values() {
-        partitions.entry(record.partition.name()).or_default().push(record);
-    }
-    partitions
 }

@@ -1,18 +1,20 @@
 //! Pure. Measures the outcomes of a run from its client history. All times are in nanoseconds.
 
 use super::{
-    AbandonedTopic, DelaySeries, Fate, Fates, FinalLog, JoiningMember, Outage, OutcomeName, Outcomes, Repetition,
-    Scope, Tally, WaitingClient, delays,
-    log::{FinalPartition, by_partition},
+    AbandonedTopic, DelaySeries, Fate, Fates, FinalLog, JoiningMember, Outage, OutcomeName, Outcomes, RebalanceSpan,
+    Repetition, Scope, Tally, WaitingClient, delays, key_order,
+    log::FinalPartition,
     outages::WriteWaits,
     ownership::{self, OwnerPeriods, ProducedPartitions},
     reads::{PartitionProgress, Readers},
+    rebalance_times,
+    topics::{self, Logs, TopicChanges},
     transactions::MeasuredTransaction,
 };
 use crate::event::{
     Application, ClientEvent, CommitValue, MemberAction, MemberEvent, NamedPartition, PartitionName, ReaderAction,
-    ReaderEvent, RecordKey, RecordTag, ShareAction, ShareClientEvent, TransactionAction, TransactionEvent,
-    TransactionName,
+    ReaderEvent, RecordKey, RecordTag, ShareAction, ShareClientEvent, TopicAction, TopicEvent, TransactionAction,
+    TransactionEvent, TransactionName,
 };
 use collections::{SortedMap, SortedSet};
 use protocol::ids::Offset;
@@ -92,6 +94,12 @@ pub struct Measurements {
     pub abandoned: SortedSet<AbandonedTopic>,
     /// The members that still waited for their partitions when the run ended.
     pub joining: Vec<JoiningMember>,
+    /// The longest rebalance, or one that began in the timeline and had not ended when the members stopped.
+    pub longest_rebalance: Option<RebalanceSpan>,
+    /// For each record of `reordered_by_key`: a later one with its key that was processed first.
+    pub overtaken_by: SortedMap<RecordTag, MeasuredRecord>,
+    /// A topic whose growth moved no key during the timeline, so that the run does not show what that does.
+    pub unnoticed_growth: Option<String>,
 }
 
 impl Measurements {
@@ -138,12 +146,17 @@ pub struct OutcomeMeter {
     waits: WriteWaits,
     /// When the timeline began, or the first record was sent if that is earlier. Until then the groups are forming.
     began_at: Option<u64>,
+    ended_at: Option<u64>,
     last_send_at: u64,
     last_event_at: u64,
     readers: Readers,
     /// The share group and the record of each redelivery.
     redeliveries: Vec<(Application, RecordTag)>,
     log: SortedMap<PartitionName, FinalPartition>,
+    topics: TopicChanges,
+    /// The topics to which a step adds partitions, each with the earliest time of that step.
+    growths: Vec<(String, u64)>,
+    rebalances: Option<Vec<RebalanceSpan>>,
 }
 
 impl OutcomeMeter {
@@ -153,10 +166,21 @@ impl OutcomeMeter {
     }
 
     /// Records that the timeline has ended. The members that its faults have stopped now start again.
-    pub fn end_timeline(&mut self) {
+    pub fn end_timeline(&mut self, at: u64) {
+        self.ended_at = Some(at);
         for reads in self.readers.applications.values_mut() {
             reads.ownership.end_timeline();
         }
+    }
+
+    /// Records that a step is to add partitions to a topic, not before this time.
+    pub fn expect_growth(&mut self, topic: &str, at: u64) {
+        self.growths.push((topic.to_owned(), at));
+    }
+
+    /// Records all rebalances of the `group` workloads, in order of time, once their members have stopped.
+    pub fn set_rebalances(&mut self, spans: Vec<RebalanceSpan>) {
+        self.rebalances = Some(spans);
     }
 
     /// Records an event, if it belongs to the client history.
@@ -171,6 +195,18 @@ impl OutcomeMeter {
             self.observe_reader(at, event);
         } else if let Some(event) = event.downcast_ref() {
             self.observe_share(at, event);
+        } else if let Some(event) = event.downcast_ref() {
+            self.observe_topic(at, event);
+        }
+    }
+
+    fn observe_topic(&mut self, at: u64, TopicEvent { topic, action }: &TopicEvent) {
+        match action {
+            TopicAction::CreateInvoked => self.topics.create(at, topic),
+            TopicAction::Deleted(topic_id) => self.topics.delete(at, (topic, *topic_id), &mut self.log),
+        }
+        for reads in self.readers.applications.values_mut() {
+            reads.ownership.set_exists(topic, *action == TopicAction::CreateInvoked);
         }
     }
 
@@ -278,7 +314,10 @@ impl OutcomeMeter {
         if let Some(record) = self.records.get_mut(&tag) {
             record.polled_offset = Some(offset);
             if reader < ClientEvent::COMMITTED_DRAIN {
-                self.log.entry(from.name()).or_default().earlier_polls.insert(offset, tag);
+                let deleted = self.topics.polls_of(from);
+                deleted
+                    .unwrap_or_else(|| &mut self.log.entry(from.name()).or_default().earlier_polls)
+                    .insert(offset, tag);
             }
             record.is_in_committed_read |= reader == ClientEvent::COMMITTED_DRAIN;
             if let Some(name) = process.and(record.transaction) {
@@ -484,11 +523,16 @@ impl OutcomeMeter {
         for name in counted {
             all.outcomes.set(name, Some(0));
         }
-        let partitions = by_partition(&self.records);
+        let partitions = self.topics.logs(&self.records, &self.log);
         let mut in_log = SortedMap::new();
-        for (name, records) in &partitions {
-            self.log.get(name).unwrap_or(&FinalPartition::default()).judge(records, final_log, &mut in_log);
+        for ((name, deleted_at), records) in &partitions {
+            match deleted_at {
+                Some(_) => topics::judge_deleted(records, &mut in_log),
+                None => self.log.get(name).unwrap_or(&FinalPartition::default()).judge(records, final_log, &mut in_log),
+            }
         }
+        self.time_rebalances(&readers, &mut all);
+        self.count_key_order(&readers, &mut all);
         let reads = self.count_reads(&readers, &partitions, (&in_log, final_log), &mut all);
         let records = self.count_records(&in_log, &mut all);
         let transactions = self.count_transactions(&in_log, &mut all);
@@ -514,7 +558,8 @@ impl OutcomeMeter {
         let mut groups = Vec::new();
         for (application, reads) in &readers.applications {
             let Application::Group(group) = application else { continue };
-            let periods = reads.ownership.periods(&produced, self.last_event_at);
+            let mut periods = reads.ownership.periods(&produced, self.last_event_at);
+            self.topics.remove_absences(&mut periods, &self.records);
             if !periods.is_empty() {
                 groups.push((&reads.ownership, group));
                 all.owners.insert(group.clone(), periods);
@@ -524,6 +569,49 @@ impl OutcomeMeter {
         if is_complete {
             let groups = Vec::from_iter(groups.into_iter().map(|(ownership, group)| (ownership, &all.owners[group])));
             ownership::measure(&groups, began_at, &mut all.outcomes);
+        }
+    }
+
+    fn time_rebalances(&self, readers: &Readers, all: &mut Measurements) {
+        let Some(known) = &self.rebalances else { return };
+        let mut spans = Vec::new();
+        for (application, reads) in &readers.applications {
+            let Application::Group(group) = application else { continue };
+            let stopped_at = reads.stopped_at.unwrap_or(u64::MAX);
+            spans.extend(rebalance_times::of_group(known, group, self.began_at.unwrap_or(0), stopped_at));
+        }
+        // A member that returns only because its fault ends with the timeline is no part of the scenario.
+        spans.retain(|span| span.to.is_some() || self.ended_at.is_none_or(|ended_at| span.from < ended_at));
+        let length = |span: &RebalanceSpan| span.to.map(|to| to - span.from);
+        all.longest_rebalance = spans.into_iter().max_by_key(|span| length(span).unwrap_or(u64::MAX));
+        all.outcomes.rebalance_time_ms =
+            all.longest_rebalance.as_ref().map_or(Some(0), length).map(|it| it / 1_000_000);
+    }
+
+    fn count_key_order(&self, readers: &Readers, all: &mut Measurements) {
+        // A transactional client chooses partitions regardless of its keys, and so does a producer after the timeline.
+        let is_placed_by_key = |record: &&MeasuredRecord| {
+            record.key.is_some() && record.transaction.is_none() && self.ended_at.is_none_or(|at| record.sent_at < at)
+        };
+        let mut read_topics = SortedSet::new();
+        for (application, reads) in &readers.applications {
+            let processed = reads.order.iter().filter_map(|tag| self.records.get(tag));
+            let processed = Vec::from_iter(processed.filter(is_placed_by_key));
+            read_topics.extend(processed.iter().map(|record| &*record.partition.topic));
+            for (record, later) in key_order::overtaken(&processed) {
+                all.count(OutcomeName::ReorderedByKey, Some(record), Some(application));
+                all.overtaken_by.entry(record.tag).or_insert_with(|| later.clone());
+            }
+        }
+
+        let is_unnoticed = |(topic, at): &&(String, u64)| {
+            let sent = self.records.values().filter(|record| *record.partition.topic == **topic);
+            read_topics.contains(topic.as_str())
+                && key_order::is_growth_unnoticed(&Vec::from_iter(sent.filter(is_placed_by_key)), *at)
+        };
+        all.unnoticed_growth = self.growths.iter().find(is_unnoticed).map(|(topic, _)| topic.clone());
+        if !read_topics.is_empty() && all.unnoticed_growth.is_none() {
+            all.outcomes.reordered_by_key.get_or_insert(0);
         }
     }
 
@@ -564,7 +652,7 @@ impl OutcomeMeter {
     fn count_reads(
         &self,
         readers: &Readers,
-        partitions: &SortedMap<PartitionName, Vec<&MeasuredRecord>>,
+        partitions: &Logs<'_>,
         (in_log, final_log): (&SortedMap<RecordTag, Fate>, &FinalLog<'_>),
         all: &mut Measurements,
     ) -> Tally {
@@ -573,9 +661,14 @@ impl OutcomeMeter {
         for (application, reader) in &readers.applications {
             let client = WaitingClient::Reader(application.clone());
             let mut waits = Vec::new();
-            for (name, records) in partitions.iter().filter(|(name, _)| reader.topics.contains(&*name.topic)) {
+            let own_logs = partitions.iter().filter(|((name, _), _)| reader.topics.contains(&*name.topic));
+            for ((name, deleted_at), records) in own_logs {
                 let reads = reader.partitions.get(name).unwrap_or(&nothing);
-                let joined_at = reader.joined_at(&name.topic);
+                let created_at = self.topics.created_at(&name.topic, *deleted_at);
+                let has_waited = created_at.is_some_and(|at| reader.was_subscribed(&name.topic, at));
+                let joined_at = reader.joined_at(&name.topic).filter(|_| !has_waited);
+                let start = reader.subscribed_at(&name.topic);
+                let gone_at = deleted_at.unwrap_or(u64::MAX);
                 let mut awaited = Vec::new();
                 let mut end = self.last_send_at;
                 for record in records {
@@ -584,8 +677,11 @@ impl OutcomeMeter {
                     if record.promised_at.is_none() && !is_passed {
                         continue;
                     }
-                    let fate =
-                        reader.fate((reads, joined_at), (record, in_log, (final_log.deleted_at)(record)), records);
+                    let removed_at = (final_log.deleted_at)(record).or(*deleted_at);
+                    let fate = match gone_at < start {
+                        true => Some(Fate::BeforeStart),
+                        false => reader.fate((reads, joined_at), (record, in_log, removed_at), records),
+                    };
                     tally.add(fate);
                     match fate {
                         Some(Fate::Skipped) => all.count(OutcomeName::Skipped, Some(record), Some(application)),
@@ -606,7 +702,7 @@ impl OutcomeMeter {
                     let waited_until = match fate {
                         _ if is_processed => reads.processed[&record.tag],
                         Some(Fate::Skipped | Fate::Expired | Fate::Unread) => {
-                            reads.passed_at(record).unwrap_or(self.last_event_at)
+                            reads.passed_at(record).unwrap_or(self.last_event_at).min(gone_at)
                         }
                         _ => {
                             if reads.share.failed.contains(&record.tag) {
@@ -621,8 +717,7 @@ impl OutcomeMeter {
                         all.delays.reads.push((record.sent_at, waited_until.saturating_sub(record.sent_at)));
                     }
                 }
-                let start = reader.subscribed_at(&name.topic);
-                reads.time_waits(&client, name, &awaited, (start, end), &mut all.read_outage);
+                reads.time_waits(&client, name, &awaited, (start, end, gone_at), &mut all.read_outage);
             }
             all.delays.add_reader(&waits);
         }
@@ -653,9 +748,10 @@ impl OutcomeMeter {
     /// Counts the duplicated and the reordered records.
     fn count_copies(&self, final_log: &FinalLog<'_>, all: &mut Measurements) {
         let mut seen = SortedSet::new();
-        for partition in self.log.values() {
+        let existing = self.log.values().map(|partition| partition.copies(&self.records, final_log));
+        for copies in self.topics.copies(&self.records).chain(existing) {
             let mut latest: SortedMap<u32, u64> = SortedMap::new();
-            for record in partition.copies(&self.records, final_log) {
+            for record in copies {
                 let latest = latest.entry(record.tag.writer).or_default();
                 if !seen.insert(record.tag) {
                     all.count(OutcomeName::Duplicated, Some(record), None);

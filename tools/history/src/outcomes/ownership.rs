@@ -53,7 +53,7 @@ pub struct OwnerPeriod {
     pub owner: Option<PartitionOwner>,
 }
 
-/// The periods of each partition of a group, in order and without holes.
+/// The periods of each partition of a group, in order. There are holes only while its topic does not exist.
 pub type OwnerPeriods = SortedMap<PartitionName, Vec<OwnerPeriod>>;
 
 /// A member that had just started when the run ended, and to which its group had yet to move partitions.
@@ -151,13 +151,15 @@ pub(super) struct GroupOwnership {
     processes: SortedMap<u32, MemberProcess>,
     partitions: SortedMap<PartitionName, PartitionHistory>,
     /// When a member first got an assignment.
-    formed_at: Option<u64>,
+    pub formed_at: Option<u64>,
     /// When the first member stopped at the end of the run. The rebalances of those that leave then are no outcome.
     stopped_at: Option<u64>,
     /// Whether a partition had no owner at that time, and has got one since.
     was_completed_late: bool,
     /// The processes that were running when the timeline ended. Others return only because their fault ends with it.
     running_at_end: Option<SortedSet<u32>>,
+    /// The topics that an operator has deleted, and not created again.
+    deleted: SortedSet<Arc<str>>,
 }
 
 impl GroupOwnership {
@@ -171,6 +173,15 @@ impl GroupOwnership {
     pub fn end_timeline(&mut self) {
         let running = self.processes.iter().filter(|(_, process)| process.is_running());
         self.running_at_end = Some(running.map(|(number, _)| *number).collect());
+    }
+
+    /// Records that an operator has created or deleted a topic.
+    pub fn set_exists(&mut self, topic: &Arc<str>, exists: bool) {
+        if exists {
+            self.deleted.remove(topic);
+        } else {
+            self.deleted.insert(topic.clone());
+        }
     }
 
     /// Returns whether a process has come back after the timeline, and has no partition yet.
@@ -332,7 +343,7 @@ impl GroupOwnership {
 
         let mut loads = SortedMap::<u32, u64>::new();
         let mut owners = SortedMap::<&str, SortedSet<u32>>::new();
-        for (tp, history) in &self.partitions {
+        for (tp, history) in self.partitions.iter().filter(|(tp, _)| !self.deleted.contains(&tp.topic)) {
             if let Some(holder) = history.holder {
                 let process = ClientEvent::process_of(holder.reader);
                 *loads.entry(process).or_default() += 1;

@@ -120,13 +120,13 @@ impl PartitionProgress {
     }
 
     /// Stores the longest wait for one of the `readable` records. No wait begins before `start`, and one for a
-    /// record that it never reached counts until `end`.
+    /// record that it never reached counts until `end`, or until its topic is deleted at `gone_at`.
     pub fn time_waits(
         &self,
         client: &WaitingClient,
         tp: &PartitionName,
         readable: &[&MeasuredRecord],
-        (start, end): (u64, u64),
+        (start, end, gone_at): (u64, u64, u64),
         longest: &mut Option<Outage>,
     ) {
         let promises: SortedMap<RecordTag, u64> =
@@ -139,13 +139,14 @@ impl PartitionProgress {
         // A record that it missed was work until it got any other, or its position passed the record.
         for record in readable.iter().filter(|record| !self.processed.contains_key(&record.tag)) {
             let Some(promised_at) = record.promised_at.map(|at| at.max(start)) else { continue };
-            let to = self.passed_at(record).filter(|at| *at > promised_at).unwrap_or(end);
+            let to = self.passed_at(record).filter(|at| *at > promised_at).unwrap_or(end).min(gone_at);
             let next_poll = self.first_polls.get(self.first_polls.partition_point(|(at, _)| *at <= promised_at));
             Outage::keep_longest(longest, client, tp, promised_at, next_poll.map_or(to, |(at, _)| to.min(*at)));
         }
         let unread = readable.iter().filter(|record| !self.processed.contains_key(&record.tag));
         if let Some(since) = unread.filter(|it| self.passed_at(it).is_none()).filter_map(|it| it.promised_at).min() {
-            Outage::keep_longest(longest, client, tp, since.max(progressed_at), end);
+            let last_poll = self.first_polls.iter().rfind(|(at, _)| *at <= gone_at).map_or(start, |(at, _)| *at);
+            Outage::keep_longest(longest, client, tp, since.max(last_poll), end.min(gone_at));
         }
     }
 }
@@ -168,6 +169,10 @@ pub(super) struct ApplicationReads {
     pub partitions: SortedMap<PartitionName, PartitionProgress>,
     pub rebalances: GroupRebalances,
     pub ownership: GroupOwnership,
+    /// The records in the order in which it first processed them. A share group promises no order, and has none.
+    pub order: Vec<RecordTag>,
+    /// When its first process stopped at the end of the run.
+    pub stopped_at: Option<u64>,
     subscriptions: SortedMap<String, Subscription>,
     starts_at_beginning: bool,
     has_finished: bool,
@@ -177,6 +182,9 @@ pub(super) struct ApplicationReads {
 
 impl ApplicationReads {
     pub fn observe(&mut self, at: u64, action: &ReaderAction) {
+        if matches!(action, ReaderAction::Reached(_) | ReaderAction::Finished) {
+            self.stopped_at.get_or_insert(at);
+        }
         match action {
             ReaderAction::Started { process, topic, starts_at_beginning } => {
                 self.ownership.subscribe(at, *process, topic);
@@ -221,6 +229,11 @@ impl ApplicationReads {
     /// Returns the time before which it did not wait for any record of a topic.
     pub fn subscribed_at(&self, topic: &str) -> u64 {
         self.subscriptions.get(topic).map_or(0, |subscription| subscription.since)
+    }
+
+    /// Returns whether it was a group with members for a topic at a time. It then owes all records of a new topic.
+    pub fn was_subscribed(&self, topic: &str, at: u64) -> bool {
+        self.ownership.formed_at.is_some_and(|formed_at| formed_at <= at) && self.subscribed_at(topic) <= at
     }
 
     /// Returns whether faults have left no process to read a topic.
@@ -284,6 +297,11 @@ impl Readers {
     }
 
     pub fn process(&mut self, at: u64, reader: u32, (partition, offset): (&PartitionName, Offset), tag: RecordTag) {
+        if let Some(reads) = self.of(reader)
+            && !reads.of(partition).processed.contains_key(&tag)
+        {
+            reads.order.push(tag);
+        }
         let is_again = self.of(reader).is_some_and(|reads| reads.of(partition).process(at, offset, tag));
         if let Some(reads) = self.of(reader) {
             reads.of(partition).note_processing(partition, offset, Processing { reader, at }, is_again);

@@ -66,7 +66,7 @@ impl Scope {
             Acknowledged | Lost | Duplicated | Reordered | Failed | WriteOutage | WriteLatency => {
                 matches!(self, Self::Topic(_))
             }
-            Rebalances => matches!(self, Self::Group(_)),
+            Rebalances | OutcomeName::RebalanceTime => matches!(self, Self::Group(_)),
             _ => true,
         }
     }

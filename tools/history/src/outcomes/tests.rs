@@ -10,7 +10,9 @@ use protocol::{
 };
 use std::any::Any;
 
+mod keys;
 mod scopes;
+mod topics;
 
 const MS: u64 = 1_000_000;
 

@@ -7,7 +7,7 @@
 use super::{Candidate, ConfigChange, DecidingSettings};
 use crate::{ClientOptions, KafkaVersion, Library, Scenario, Workload, library::settings::NamedAssignor};
 use history::outcomes::OutcomeName::{
-    self, EndToEndLatency, Imbalance, Lag, Moved, ReadOutage, Rebalances, Reprocessed, Unowned, Unread,
+    self, EndToEndLatency, Imbalance, Lag, Moved, ReadOutage, RebalanceTime, Rebalances, Reprocessed, Unowned, Unread,
 };
 use std::ops::Range;
 
@@ -27,12 +27,14 @@ const LONGER_POLL_INTERVALS: [(Range<u64>, &[&str]); 2] =
     [(300..600, &["consumer.max.poll.interval.ms>=600000"]), (600..1800, &["consumer.max.poll.interval.ms>=1800000"])];
 
 /// What a shorter rebalance improves.
-const DELAYS: &[OutcomeName] = &[ReadOutage, Unowned, EndToEndLatency, Lag];
+const DELAYS: &[OutcomeName] = &[ReadOutage, RebalanceTime, Unowned, EndToEndLatency, Lag];
 /// What the absence of a rebalance improves, even if a partition waits for its member instead.
 const CHURN: &[OutcomeName] = &[Rebalances, Moved, Reprocessed];
-const ALL_COSTS: &[OutcomeName] = &[ReadOutage, Unowned, EndToEndLatency, Lag, Rebalances, Moved, Reprocessed];
+const ALL_COSTS: &[OutcomeName] =
+    &[ReadOutage, RebalanceTime, Unowned, EndToEndLatency, Lag, Rebalances, Moved, Reprocessed];
 /// What gets worse when a member exceeds its poll interval again and again.
-const OVERRUN: &[OutcomeName] = &[ReadOutage, Unowned, EndToEndLatency, Lag, Rebalances, Moved, Reprocessed, Unread];
+const OVERRUN: &[OutcomeName] =
+    &[ReadOutage, RebalanceTime, Unowned, EndToEndLatency, Lag, Rebalances, Moved, Reprocessed, Unread];
 
 /// KIP-345.
 const STATIC_SINCE: KafkaVersion = KafkaVersion::new(2, 3);

@@ -12,14 +12,15 @@ use crate::{
 };
 use history::outcomes::OutcomeName::{
     self, AbortedReads, DeadLettered, Duplicated, EndToEndLatency, Expired, Failed, GivenUp, Imbalance, Lag, Lost,
-    Moved, Offline, ReadOutage, Rebalances, Redelivered, Reordered, Reprocessed, Skipped, Torn, Unowned, Unread,
+    Moved, Offline, ReadOutage, RebalanceTime, Rebalances, Redelivered, Reprocessed, Skipped, Torn, Unowned, Unread,
     WriteOutage,
 };
 
 const LOSS: &[OutcomeName] = &[Lost, Skipped, Torn];
 const READ_DELAYS: &[OutcomeName] = &[ReadOutage, EndToEndLatency, Lag];
 const UNSERVED_READS: &[OutcomeName] = &[Unread, Unowned, ReadOutage, EndToEndLatency, Lag];
-const REJECTED_MEMBER: &[OutcomeName] = &[Unread, Unowned, ReadOutage, EndToEndLatency, Lag, Rebalances, Moved];
+const REJECTED_MEMBER: &[OutcomeName] =
+    &[Unread, Unowned, ReadOutage, EndToEndLatency, Lag, Rebalances, RebalanceTime, Moved];
 const BALANCE: &[OutcomeName] = &[Imbalance, EndToEndLatency, Lag];
 
 const SPARE_PLACE: &str = "keep the limit above the number of members; if it already is, accept this question";
@@ -309,7 +310,7 @@ pub(super) const ALL: &[Difference] = &[
         treatment: Kinder {
             id: "stalled-rebalance",
             when: &[In(Situation::StalledRebalance)],
-            outcomes: &[Rebalances, OutcomeName::Moved, OutcomeName::Unowned],
+            outcomes: &[Rebalances, RebalanceTime, Moved, Unowned],
             bound_ms: None,
             remedy: "limit read_outage instead, which shows how long the group stood still",
         },
@@ -384,17 +385,17 @@ pub(super) const ALL: &[Difference] = &[
             remedy: "add a member after the deployment and remove it again, which causes a rebalance",
         },
     },
-    // `BuiltInPartitioner.partitionForKey`.
+    // `ProducerMetadata`, `ConsumerConfig.ALLOW_AUTO_CREATE_TOPICS_CONFIG`.
     Difference {
-        subject: "keys when a topic gets more partitions",
-        gregor: "measures the order only within a partition",
-        kafka: "moves most keys to another partition, where their new records can overtake the old ones",
+        subject: "a client whose topic does not exist",
+        gregor: "has clients that wait for it",
+        kafka: "lets most clients create it, with the brokers' default partitions and configs",
         treatment: Kinder {
-            id: "key-order",
-            when: &[In(Situation::KeyedTopicGrows)],
-            outcomes: &[Reordered],
+            id: "auto-created-topic",
+            when: &[In(Situation::MissingTopic)],
+            outcomes: &OutcomeName::ALL,
             bound_ms: None,
-            remedy: "stop the producers until the readers have caught up, or expect reordered = \"any\"",
+            remedy: "set auto.create.topics.enable=false, or let its clients run only while it exists",
         },
     },
     // `ClusterConnectionStates`, and Java's `networkaddress.cache.ttl`.

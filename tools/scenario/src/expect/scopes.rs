@@ -94,7 +94,7 @@ impl Scenario {
 
     /// Returns the topics and the groups whose records do not count for the whole run's expectation of an outcome.
     pub fn scopes_replacing_default(&self, name: OutcomeName) -> Vec<Scope> {
-        let is_default_harm = name.is_harm() && self.expect.get(name).is_none();
+        let is_default_harm = self.is_zero_by_default(name) && self.expect.get(name).is_none();
         if is_default_harm { self.scopes_stating(name) } else { Vec::new() }
     }
 

@@ -111,6 +111,21 @@ impl MissedExpectation {
                  15 s after that member starts"
             ));
         }
+        if self.name == OutcomeName::RebalanceTime
+            && let Some(open) = measured.longest_rebalance.as_ref().filter(|span| span.to.is_none())
+        {
+            return Some(format!("The run ended in a rebalance of group {}: raise 'duration'", open.group));
+        }
+        if self.name == OutcomeName::ReorderedByKey {
+            return Some(match &measured.unnoticed_growth {
+                Some(topic) => format!(
+                    "No key of {topic} moved to another partition before the timeline ended, because a producer sees \
+                     new partitions only when it refreshes its metadata: raise 'duration', or lower the producer's \
+                     metadata.max.age.ms"
+                ),
+                None => "No reader processed a record whose key the run knows".into(),
+            });
+        }
         let scope = self.scope.as_ref()?;
         Some(format!("Nothing tested {scope}: it got no acknowledged record, or no reader of it started"))
     }

@@ -103,7 +103,7 @@ faults! {
         process: Restarted, network: None, disk: None, clock: None;
 
     /// the process is killed, and killed three more times just after it restarts
-    CrashLoop = internal("crash-loop", Node),
+    CrashLoop = fault("crash-loop", Node),
         process: Killed, network: None, disk: None, clock: None;
 
     /// the node is short of CPU: each task waits longer to be scheduled
@@ -121,7 +121,7 @@ faults! {
         process: None, network: Cut, disk: None, clock: None;
 
     /// traffic from one node to another is dropped; the opposite direction is unaffected
-    OneWayCut = internal("one-way-cut", Link),
+    OneWayCut = fault("one-way-cut", Link),
         process: None, network: Cut, disk: None, clock: None;
 
     /// two halves of the other nodes cannot reach each other; this node reaches both
@@ -324,7 +324,7 @@ faults! {
     // Clocks
 
     /// the node's wall clock jumps, and jumps back at the end
-    ClockJump = internal("clock-jump", Node).with(By, 60_000),
+    ClockJump = fault("clock-jump", Node).with(By, 60_000),
         process: None, network: None, disk: None, clock: Jumps;
 
     /// the node's clocks are offset and run too fast or too slowly

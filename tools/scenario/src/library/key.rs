@@ -29,6 +29,8 @@ pub(crate) struct LibraryKey {
     words: SortedMap<String, String>,
     /// Further words, which advice does not use.
     synonyms: SortedMap<String, String>,
+    /// The value of the setting if the program passes an object of its own, which none of the words names.
+    otherwise: Option<String>,
     /// Whether zero is valid, although it is not for Java.
     allows_zero: bool,
     /// The highest value that advice gives the setting.
@@ -75,6 +77,10 @@ impl LibraryKey {
     /// Returns the value of the setting, or a message with `name`, the spelling of the key that the user has chosen.
     pub fn read(&self, name: &str, value: &str) -> Result<String, String> {
         let value = value.trim();
+        if let Some(otherwise) = &self.otherwise {
+            let mut words = value.split(|letter: char| !letter.is_alphanumeric());
+            return Ok(words.find_map(|word| self.meaning_of(word)).unwrap_or(otherwise).to_owned());
+        }
         let invalid = |advice: &str| format!("invalid {name} '{value}': write {advice}");
         let valid = settings::find(&self.sets).values;
         let is_literal = self.is_set_in_code && !matches!(valid, Values::Name);

@@ -185,6 +185,8 @@ pub(crate) struct UnmodelledKey {
 pub(crate) enum Affected {
     Outages,
     Sends,
+    /// Those of `Sends`, and the order of keys.
+    Partitions,
     Commits,
     Reads,
     Everything,
@@ -193,16 +195,29 @@ pub(crate) enum Affected {
 impl Affected {
     pub fn outcomes(self) -> &'static [OutcomeName] {
         use OutcomeName::{
-            EndToEndLatency, Failed, Imbalance, Lag, Moved, ReadOutage, Rebalances, Reprocessed, Skipped, Unowned,
-            Unread, WriteLatency, WriteOutage,
+            EndToEndLatency, Failed, Imbalance, Lag, Moved, ReadOutage, RebalanceTime, Rebalances, ReorderedByKey,
+            Reprocessed, Skipped, Unowned, Unread, WriteLatency, WriteOutage,
         };
         match self {
-            Self::Outages => &[Failed, WriteOutage, ReadOutage, WriteLatency, EndToEndLatency, Lag, Unowned],
-            Self::Sends => &[Failed, WriteOutage, WriteLatency],
-            Self::Commits => &[Reprocessed],
-            Self::Reads => {
-                &[Skipped, Unread, Reprocessed, Rebalances, ReadOutage, EndToEndLatency, Lag, Moved, Unowned, Imbalance]
+            Self::Outages => {
+                &[Failed, WriteOutage, ReadOutage, WriteLatency, EndToEndLatency, Lag, RebalanceTime, Unowned]
             }
+            Self::Sends => &[Failed, WriteOutage, WriteLatency],
+            Self::Partitions => &[Failed, WriteOutage, WriteLatency, ReorderedByKey],
+            Self::Commits => &[Reprocessed],
+            Self::Reads => &[
+                Skipped,
+                Unread,
+                Reprocessed,
+                Rebalances,
+                RebalanceTime,
+                ReadOutage,
+                EndToEndLatency,
+                Lag,
+                Moved,
+                Unowned,
+                Imbalance,
+            ],
             Self::Everything => &OutcomeName::ALL,
         }
     }

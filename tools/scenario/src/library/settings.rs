@@ -84,6 +84,8 @@ const PRODUCER: &[(&str, Values, &str)] = &[
     // How a library looks for a missing leader before it fails a send.
     ("metadata.retries", AtLeast(0), "0"),
     ("metadata.retry.backoff.ms", AtLeast(0), "0"),
+    // The hash that gives a key its partition.
+    ("partitioner", OneOf(&["murmur2", "crc32", "fnv1a", "fnv1a-reference", "none"]), "murmur2"),
     // The timeout in a Produce request, if it is not `request.timeout.ms`.
     ("replication.timeout.ms", AtLeast(1), ""),
 ];

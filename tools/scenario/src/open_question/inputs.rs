@@ -3,6 +3,7 @@
 use super::{AVAILABILITY, OpenQuestion, SPEED, Situation, server_keys};
 use crate::{ClientKeyClass, Defaults, Library, Scenario, properties::PropertyOwner};
 use collections::SortedSet;
+use history::outcomes::OutcomeName;
 use metadata::config::broker_keys;
 
 /// The key of a client's first addresses, in each library that has one.
@@ -19,6 +20,10 @@ const HARMLESS_PLUGINS: [&str; 5] = [
     "io.opentracing.",
     "org.apache.kafka.clients.producer.internals.DefaultPartitioner",
 ];
+
+/// The partitioners of Sarama and franz-go that delay no send, but do not choose by the key.
+const KEYLESS_PARTITIONERS: [&str; 4] =
+    ["LeastBackupPartitioner", "ManualPartitioner", "RandomPartitioner", "RoundRobinPartitioner"];
 
 impl OpenQuestion {
     /// Returns the question about a client's file that does not say which library reads it. Its keys cannot show that:
@@ -46,7 +51,11 @@ fn question_about_client(library: Library, name: &str, value: &str) -> Option<Op
     let is_harmless = |class: &str| HARMLESS_PLUGINS.iter().any(|start| class.trim().starts_with(start));
     let outcomes = match library.key_class(name)? {
         ClientKeyClass::Modelled | ClientKeyClass::Inert => return None,
-        ClientKeyClass::Unmodelled { .. } if library.is_harmless(name, value) => return None,
+        ClientKeyClass::Unmodelled { .. } if library.is_harmless(name, value) => {
+            let question = OpenQuestion::unmodelled(name, value).about(&[OutcomeName::ReorderedByKey]);
+            let ignores_keys = KEYLESS_PARTITIONERS.iter().any(|partitioner| value.contains(partitioner));
+            return ignores_keys.then_some(OpenQuestion { when: Situation::KeysAreRead, ..question });
+        }
         ClientKeyClass::Unmodelled { .. } if value.split(',').all(is_harmless) => return None,
         ClientKeyClass::Unmodelled { outcomes, .. } => outcomes,
         ClientKeyClass::Capacity => SPEED,

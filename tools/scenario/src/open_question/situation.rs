@@ -69,8 +69,10 @@ pub enum Situation {
     ZooKeeper,
     /// A property or an operation allows an unclean election.
     UncleanElections,
-    /// An operation adds partitions to a topic that has keys and a reader.
-    KeyedTopicGrows,
+    /// A group or a consumer reads a topic whose records have keys.
+    KeysAreRead,
+    /// A client runs while a step has deleted its topic or has yet to create it, and the brokers create missing topics.
+    MissingTopic,
     /// Observed: the leader of a partition with several replicas has crashed, and the topic has a producer without
     /// `acks=all`.
     LeaderCrashWithWeakAcks,
@@ -147,7 +149,8 @@ impl Situation {
             Self::IsrLost => "the last in-sync replica fails",
             Self::NoEligibleReplica => "no replica is known to have all records",
             Self::EligibleReplicaElected => "an eligible leader replica takes over",
-            Self::KeyedTopicGrows => "a topic with keys and a reader gets more partitions",
+            Self::KeysAreRead => "a topic has keys and a reader",
+            Self::MissingTopic => "a client runs while its topic is missing, and `auto.create.topics.enable` is on",
             Self::StalledRebalance => "a coordinator's write times out in a rebalance",
             Self::BusyMemberCrash => "a consumer with a `processing_time` crashes",
             Self::AtLeastOnceMemberCrash => "an at-least-once consumer crashes",
@@ -191,12 +194,8 @@ impl Situation {
             }
             Self::ShareGroup => scenario.has_share_groups(),
             Self::Compaction => scenario.topics.iter().any(|topic| scenario.is_compacted(topic)),
-            Self::KeyedTopicGrows => workloads.any(|writer| {
-                let mut readers = scenario.workloads.iter().filter(|workload| workload.kind().consumes());
-                writer.keys().is_some()
-                    && scenario.grows(writer.topic())
-                    && readers.any(|reader| reader.reads(writer.topic()))
-            }),
+            Self::KeysAreRead => scenario.keyed_topics_in_order().next().is_some(),
+            Self::MissingTopic => scenario.may_auto_create_topic(),
             Self::ZooKeeper => cluster.has_zookeeper(),
             Self::UncleanElections => scenario.permits_unclean_election(),
             Self::LeaderCrashWithWeakAcks
@@ -240,7 +239,8 @@ impl Scenario {
             _ => false,
         };
         let of_nodes = self.cluster.nodes().into_iter().flat_map(|id| self.cluster.properties_of(id));
-        let mut properties = of_nodes.chain(self.topics.iter().flat_map(|topic| topic.configs()));
+        let of_restarts = self.restart_properties().map(|(name, value)| (name.clone(), value.clone()));
+        let mut properties = of_nodes.chain(of_restarts).chain(self.topics.iter().flat_map(|topic| topic.configs()));
         properties.any(permits)
             || self.operations().any(|operation| match operation {
                 AdminOperation::Set(_, configs) | AdminOperation::SetBroker(_, configs) => {

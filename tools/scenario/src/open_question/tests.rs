@@ -273,11 +273,10 @@ fn stalled_rebalance_is_open_if_rebalances_are_limited() {
 }
 
 #[test]
-fn group_is_open_for_moved_keys_new_partitions_codecs_and_early_commits() {
+fn group_is_open_for_new_partitions_codecs_and_early_commits() {
     let mut run = run_with(FaultKind::ClientKill, &[Situation::BusyMemberCrash]);
     run.outcomes.skipped = Some(0);
     for (producer, group, expected) in [
-        ("keys = 10", "library = 'java'", "key-order"),
         ("", "library = 'kafka-go'", "new-partitions"),
         ("", "library = 'kafka-go'\nproperties.WatchPartitionChanges = true", ""),
         ("library = 'franz-go'", "library = 'kafkajs'", "codec"),

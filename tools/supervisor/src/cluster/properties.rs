@@ -83,14 +83,22 @@ impl LocalCluster {
     pub fn set_properties(&self, properties: &SortedMap<String, String>) -> Result<Vec<i32>, SupervisorError> {
         let mut outdated = Vec::new();
         for node in &self.nodes {
-            let mut pairs = self.read_properties(node.id)?;
-            let is_changed = set_all(&mut pairs, properties.clone());
-            if is_changed && self.pid(node.id).is_some() {
+            if self.set_properties_of(node.id, properties)? && self.pid(node.id).is_some() {
                 outdated.push(node.id);
             }
-            self.save_properties(node.id, pairs)?;
         }
         Ok(outdated)
+    }
+
+    /// Sets properties in the file of one node. Returns whether any has changed.
+    pub(crate) fn set_properties_of(
+        &self,
+        id: i32,
+        properties: &SortedMap<String, String>,
+    ) -> Result<bool, SupervisorError> {
+        let mut pairs = self.read_properties(id)?;
+        let is_changed = set_all(&mut pairs, properties.clone());
+        self.save_properties(id, pairs).map(|()| is_changed)
     }
 
     /// Writes the current ports into the file of each node. The user may have moved its directories.

@@ -13,7 +13,7 @@ use runtime::{
 };
 use rustix::process::Pid;
 use scenario::{
-    NodeSelector, PartitionView, StepFault,
+    NodeSelector, PartitionView, PropertyMap, StepFault,
     external::StartedFault,
     fault::{
         FaultKind,
@@ -44,6 +44,7 @@ enum Ending {
     Roll {
         roll: RollingRestart,
         started_at: time::Instant,
+        properties: PropertyMap,
     },
     Reconnect {
         proxy: Arc<Proxy>,
@@ -78,6 +79,7 @@ impl Player {
         let mut stops = Vec::new();
         let mut others = Vec::new();
         let millis = fault.amount.map(i64::unsigned_abs);
+        let properties = self.schedule.steps()[step].properties.clone();
         let ending = match action {
             NodeAction::Kill => {
                 nodes = setup.cluster.kill_all(&nodes).await.map_err(|error| error.message)?;
@@ -91,12 +93,13 @@ impl Player {
             }
             NodeAction::Restart => {
                 nodes.retain(|id| setup.cluster.pid(*id).is_some());
+                nodes.iter().try_for_each(|id| setup.reconfigure(*id, &properties))?;
                 stops.extend(nodes.iter().map(|id| setup.stop(*id)));
                 Ending::Start { kills_left: 0 }
             }
             NodeAction::RollingRestart => {
                 let roll = RollingRestart::new(nodes.clone(), millis.unwrap_or_default());
-                Ending::Roll { roll, started_at: time::now() }
+                Ending::Roll { roll, started_at: time::now(), properties }
             }
             NodeAction::Network(affected) => {
                 if let Some(selector) = &fault.other {
@@ -210,7 +213,7 @@ impl BegunFault {
                 }
                 return Ok(*toggles_left == 0);
             }
-            Ending::Roll { roll, started_at } => {
+            Ending::Roll { roll, started_at, properties } => {
                 let Some(id) = roll.node() else { return Ok(roll.result().map(|()| true)?) };
                 let node = match setup.cluster.pid(id) {
                     _ if is_stopping => RolledNode::Stopping,
@@ -218,7 +221,12 @@ impl BegunFault {
                     Some(_) if roll.is_rejoining() && setup.has_rejoined(id, *started_at).await => RolledNode::Rejoined,
                     Some(_) => RolledNode::Running,
                 };
-                match roll.advance(now(), node) {
+                let action = roll.advance(now(), node);
+                // Another fault may have stopped the node already, or may start it.
+                if action == RollAction::Stop || node == RolledNode::Down {
+                    setup.reconfigure(id, properties)?;
+                }
+                match action {
                     RollAction::Wait | RollAction::ReportStop => {}
                     RollAction::Stop => self.stops.push(setup.stop(id)),
                     RollAction::Start => *started_at = setup.start(&[id]).await.map(|_| time::now())?,
@@ -245,6 +253,15 @@ impl PlayerSetup {
             }
         }
         Ok(was_any_down)
+    }
+
+    /// Gives a node these properties from its next start on.
+    pub(super) fn reconfigure(&self, id: i32, properties: &PropertyMap) -> Result<(), String> {
+        if !properties.is_empty() && self.cluster.set_properties_of(id, properties).map_err(|error| error.message)? {
+            let settings = Vec::from_iter(properties.iter().map(|(name, value)| format!("{name}={value}")));
+            (self.log)("CONFIG", &format!("node {id}: {}", settings.join(" ")));
+        }
+        Ok(())
     }
 
     /// Shuts a node down cleanly. Like a service manager, it kills a node that takes too long, which is an error.

@@ -13,7 +13,7 @@
 use crate::ledger::Ledger;
 use metadata::{
     config::{
-        BrokerKey, ConfigValue, TopicKey,
+        BrokerKey, ConfigValue, Properties, TopicKey,
         keys::{self, UnitConversion},
     },
     image::Image,
@@ -29,6 +29,8 @@ const ADOPTION_TIME: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy)]
 pub struct ConfigView<'a> {
     pub(super) ledger: &'a Ledger,
+    /// The properties that a node had before a restart, to be used in the place of its current ones.
+    pub(super) former: Option<&'a Properties>,
 }
 
 impl<'a> ConfigView<'a> {
@@ -59,7 +61,7 @@ impl<'a> ConfigView<'a> {
     pub fn all_topic_values<T: ConfigValue>(self, topic_id: TopicId, key: TopicKey<T>) -> Vec<T> {
         let mut images = self.images_before_changes(key.name());
         images.push(&self.ledger.metadata.image);
-        self.brokers().flat_map(|broker| self.topic_values_in(&images, broker, topic_id, key)).collect()
+        self.brokers().flat_map(|(view, broker)| view.topic_values_in(&images, broker, topic_id, key)).collect()
     }
 
     /// Returns each value that a broker key has had on any broker.
@@ -67,13 +69,17 @@ impl<'a> ConfigView<'a> {
         let metadata = &self.ledger.metadata;
         let mut values = Vec::new();
         for image in metadata.images_before_changes(key.name()).iter().chain([&metadata.image]) {
-            values.extend(self.brokers().map(|broker| self.broker_value_in(image, broker, key)));
+            values.extend(self.brokers().map(|(view, broker)| view.broker_value_in(image, broker, key)));
         }
         values
     }
 
-    fn brokers(self) -> impl Iterator<Item = BrokerId> + 'a {
-        self.ledger.metadata.brokers_ever_registered.iter().copied()
+    /// Returns each broker, once with a view of each set of properties that it has had.
+    fn brokers(self) -> impl Iterator<Item = (Self, BrokerId)> + 'a {
+        let brokers = &self.ledger.metadata.brokers_ever_registered;
+        let former = self.ledger.setup.former_properties.iter().filter(|(id, _)| brokers.contains(id));
+        let former = former.map(move |(id, properties)| (Self { former: Some(properties), ..self }, *id));
+        brokers.iter().map(move |id| (self, *id)).chain(former)
     }
 
     /// Returns the metadata offset below which all changes are sure to be in effect on a broker.
@@ -143,7 +149,8 @@ impl<'a> ConfigView<'a> {
     fn broker_setting(self, image: &'a Image, node: BrokerId, name: &str) -> Option<&'a str> {
         let of_broker = image.configs.get(&ConfigResource::Broker(Some(node)), name);
         let of_cluster = image.configs.get(&ConfigResource::Broker(None), name);
-        let property = self.ledger.setup.node_properties.get(&node).and_then(|properties| properties.get(name));
+        let properties = self.former.or_else(|| self.ledger.setup.node_properties.get(&node));
+        let property = properties.and_then(|properties| properties.get(name));
         of_broker.or(of_cluster).or(property.map(|property| property.value.as_str()))
     }
 }
