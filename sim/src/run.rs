@@ -174,6 +174,8 @@ fn run_once(scenario: &Scenario, seed: u64, options: RunOptions) -> (RunOutcome,
             _ => None,
         });
     }
+    // The decision of a group coordinator is recorded only once it is committed.
+    recording.entries.sort_by_key(|entry| entry.at);
     let owned = |(name, count): (&str, u64)| (name.to_owned(), count);
     let outcome = RunOutcome {
         recorded: std::mem::take(&mut recording.entries),
@@ -354,6 +356,7 @@ impl Runner {
         if let Some(live) = &mut shared.live {
             live.begin_timeline(&self.scenario, self.began_at);
         }
+        self.scenario.begin_measuring(&mut shared.meter, self.began_at.as_nanos());
         let active_controller = shared.active_controller.map(|(_, id)| id.0);
         shared.recorder.lock().begin_timeline(self.began_at, active_controller, &shared.checker.ledger);
     }
@@ -384,7 +387,7 @@ impl Runner {
 
     /// Like [`Self::repair`], and reports to the invariants that no fault will follow.
     async fn heal(&mut self) -> Result<(), String> {
-        self.cluster.shared().borrow_mut().meter.end_timeline();
+        self.cluster.shared().borrow_mut().meter.end_timeline(now_ns());
         self.repair().await?;
         observe::emit(|| ClusterEvent::Healed);
         Ok(())

@@ -38,9 +38,12 @@ pub fn execute_all(scenario: &Scenario, outcome: &mut RunOutcome) {
     for (assertion, result) in scenario.assertions.iter().zip(&mut results).filter(|(it, _)| !it.command.is_empty()) {
         match execute(assertion, &history) {
             Ok(ended) => ended.judge(result),
-            Err(error) => {
-                result.observed = format!("it cannot be started in {}: {error}", directory(assertion).display())
+            Err(_) if !directory(assertion).is_dir() => {
+                let directory = directory(assertion).display();
+                result.observed =
+                    format!("the directory {directory} does not exist: run this in the root of your project");
             }
+            Err(error) => result.observed = format!("it cannot be run in {}: {error}", directory(assertion).display()),
         }
     }
 

@@ -3,7 +3,7 @@
 mod amounts;
 
 use crate::{
-    AdminOperation, InjectedError, InvalidValue, NodeSelector, Scenario, StepApi, TimeSpan,
+    AdminOperation, InjectedError, InvalidValue, NodeSelector, PropertyMap, Scenario, StepApi, TimeSpan,
     condition::{Condition, Measure},
     fault::{FaultKind, FaultSpec, Parameter, Prerequisite, TargetKind},
     is_default,
@@ -138,7 +138,12 @@ pub struct TimelineStep {
     /// Any number, from which a fault derives the bit, the files or the client that it affects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pick: Option<i64>,
-    /// An admin operation: `elect orders-0`, `elect orders-0 uncleanly`, `reassign orders-0 to 1,2,4`,
+    /// For `client-rate`: the records per second that each of its producers sends, from 0. Where two steps overlap,
+    /// the later one holds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_per_s: Option<u32>,
+    /// An admin operation: `create topic orders` with the settings of its `[[topic]]`, `delete topic orders`,
+    /// `elect orders-0`, `elect orders-0 uncleanly`, `reassign orders-0 to 1,2,4`,
     /// `cancel orders-0`, `move orders-0 on 2`,
     /// `grow orders to 5`, `throttle orders to 2000`, `unthrottle orders`,
     /// `set orders min.insync.replicas=2`, `set broker 2 log.roll.ms=5000`, `set all brokers log.roll.ms=5000`,
@@ -153,6 +158,10 @@ pub struct TimelineStep {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Scalar>")]
     pub restart: Option<NodeSelector>,
+    /// For the faults `restart` and `rolling-restart`, and with the key `restart`: the server properties that each of
+    /// the nodes has from its next start on, such as `{ replica.lag.time.max.ms = 10000 }`. It keeps its other ones.
+    #[serde(skip_serializing_if = "is_default")]
+    pub properties: PropertyMap,
     /// Whether the run passes if this step does not happen, for example because its condition never holds.
     #[serde(skip_serializing_if = "is_default")]
     pub optional: bool,
@@ -178,6 +187,12 @@ impl TimelineStep {
     /// Returns the target, the parameter and the other rules of the step's fault.
     pub fn fault_spec(&self) -> Option<&'static FaultSpec> {
         self.fault.map(FaultKind::spec)
+    }
+
+    /// Returns whether the step changes the system under test, instead of breaking a part of it. A sweep keeps such a
+    /// step: without it, for example, all versions of an application would run together.
+    pub fn changes_system(&self) -> bool {
+        self.changes_members() || self.changes_rate() || self.changed_topic().is_some() || !self.properties.is_empty()
     }
 
     /// Returns the round that has the step, from 1.
@@ -359,8 +374,11 @@ impl Scenario {
     pub(crate) fn check_step(&self, step: &TimelineStep) -> Result<(), InvalidValue> {
         step.check_syntax()?;
         self.check_step_of_service(step)?;
+        self.check_rate_change(step)?;
         let is_scripted = self.generated.is_none();
         let at = |key| move |message: String| InvalidValue::at(&[key], message);
+        self.check_topic_step(step).map_err(at("operation"))?;
+        self.check_restart_properties(step)?;
         self.check_step_name(step).map_err(at("name"))?;
         for (key, condition) in step.conditions().filter(|_| is_scripted) {
             self.check_condition(condition).map_err(at(key))?;
@@ -370,6 +388,11 @@ impl Scenario {
             let is_target = key == "node" || step.is_deployment();
             let target = step.fault_spec().filter(|_| is_target).map_or(TargetKind::Node, |spec| spec.target);
             let takes_client = matches!(target, TargetKind::Client | TargetKind::Messages);
+            if selector.is_client() && step.fault_spec().is_some_and(|spec| spec.target == TargetKind::Link) {
+                let message = "gregor cannot impair the links of a single client: write 'client-cut' for all clients of \
+                               a broker, or 'client-pause' or 'hold-requests' for this one";
+                return Err(at(key)(message.into()));
+            }
             if selector.is_client() && !takes_client {
                 return Err(at(key)("this step cannot target a client: write 'client-kill' or 'client-pause'".into()));
             }

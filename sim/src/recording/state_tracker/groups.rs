@@ -123,7 +123,7 @@ impl GroupTracker {
                     }
                 }
             }
-            ReplicaEvent::GroupDecided { partition, decision } if self.is_latest(broker, *partition) => {
+            ReplicaEvent::GroupDecided { partition, decision, .. } if self.is_latest(broker, *partition) => {
                 self.group(&decision.group, *partition).decided(decision, update.now(), names);
             }
             ReplicaEvent::BecameFollower { partition, .. } | ReplicaEvent::Stopped { partition } => {

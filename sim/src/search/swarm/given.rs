@@ -63,8 +63,7 @@ pub fn faults_over(given: &Scenario, seed: u64) -> Scenario {
     let gap_ms = draws.log_between("gap", 0, total_ms / 20, total_ms / 4).max(1);
     let mut at = draws.between("first", 0, total_ms / 20, total_ms / 5);
     scenario.assertions.retain(Assertion::fits_any_timeline);
-    // Without these steps, all versions of an application would run together.
-    scenario.timeline.retain(TimelineStep::changes_members);
+    scenario.timeline.retain(TimelineStep::changes_system);
     for nth in 0.. {
         let kinds = if nth == 0 { &failovers } else { &enabled };
         let kind = kinds[draws.draw("kind", nth) as usize % kinds.len()];
@@ -86,7 +85,12 @@ fn step(draws: &KeyedRng, given: &Scenario, (nth, kind): (u64, FaultKind), (at, 
     let spec = kind.spec();
     let nodes =
         if spec.target == TargetKind::Broker { (1..=given.cluster.brokers).collect() } else { given.cluster.nodes() };
-    let topic = &given.topics[pick("topic", given.topics.len())];
+    // A topic that steps create or delete can have no leader at the time.
+    let mut topics = Vec::from_iter(given.topics.iter().filter(|topic| !given.changes_topic(&topic.name)));
+    if topics.is_empty() {
+        topics.extend(&given.topics);
+    }
+    let topic = topics[pick("topic", topics.len())];
     let tp = topic.partition(pick("partition", topic.partitions as usize) as i32);
     let racks = given.cluster.rack_names();
     let node = match pick("target", 8) {

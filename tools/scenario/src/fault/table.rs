@@ -103,7 +103,7 @@ faults! {
         process: Restarted, network: None, disk: None, clock: None;
 
     /// the process is killed, and killed three more times just after it restarts
-    CrashLoop = internal("crash-loop", Node),
+    CrashLoop = fault("crash-loop", Node),
         process: Killed, network: None, disk: None, clock: None;
 
     /// the node is short of CPU: each task waits longer to be scheduled
@@ -121,7 +121,7 @@ faults! {
         process: None, network: Cut, disk: None, clock: None;
 
     /// traffic from one node to another is dropped; the opposite direction is unaffected
-    OneWayCut = internal("one-way-cut", Link),
+    OneWayCut = fault("one-way-cut", Link),
         process: None, network: Cut, disk: None, clock: None;
 
     /// two halves of the other nodes cannot reach each other; this node reaches both
@@ -215,13 +215,17 @@ faults! {
     ClientRestart = fault("client-restart", Client),
         process: Restarted, network: None, disk: None, clock: None;
 
-    /// members of a group start, and do not run before
+    /// producers or members of a group start, and do not run before
     ClientStart = fault("client-start", Client).without_duration(),
         process: None, network: None, disk: None, clock: None;
 
-    /// members of a group get SIGTERM, and stay away
+    /// producers or members of a group get SIGTERM, and stay away
     ClientStop = fault("client-stop", Client).without_duration(),
         process: Restarted, network: None, disk: None, clock: None;
+
+    /// each of the producers sends `rate_per_s` records a second, as in a burst of traffic
+    ClientRate = fault("client-rate", Client),
+        process: None, network: None, disk: None, clock: None;
 
     /// one client after another gets SIGTERM and starts again, or is replaced by one of `other`
     Deploy = fault("deploy", Client).with(Delay, 5_000).without_duration(),
@@ -320,7 +324,7 @@ faults! {
     // Clocks
 
     /// the node's wall clock jumps, and jumps back at the end
-    ClockJump = internal("clock-jump", Node).with(By, 60_000),
+    ClockJump = fault("clock-jump", Node).with(By, 60_000),
         process: None, network: None, disk: None, clock: Jumps;
 
     /// the node's clocks are offset and run too fast or too slowly

@@ -4,14 +4,15 @@ use super::{OpenQuestion, RunFacts, RunQuestions, Situation};
 use crate::{Defaults, GroupWorkload, Library, ProduceWorkload, Scenario, Workload, fault::FaultKind};
 use client::producer::{ProducerOptions, SendOrder, UnreachableLeader};
 use history::outcomes::OutcomeName::{
-    self, Duplicated, EndToEndLatency, Failed, Lag, Lost, Moved, ReadOutage, Rebalances, Reordered, Reprocessed,
-    Skipped, Unowned, Unread, WriteLatency, WriteOutage,
+    self, Duplicated, EndToEndLatency, Failed, Lag, Lost, Moved, ReadOutage, RebalanceTime, Rebalances, Reordered,
+    Reprocessed, Skipped, Unowned, Unread, WriteLatency, WriteOutage,
 };
 use std::time::Duration;
 
 const TEST_AS_SERVICE: &str = "test your program as a service";
 /// The outcomes that get worse if a member must join its group again.
-const REJOIN: &[OutcomeName] = &[ReadOutage, Rebalances, Reprocessed, EndToEndLatency, Lag, Moved, Unowned];
+const REJOIN: &[OutcomeName] =
+    &[ReadOutage, Rebalances, RebalanceTime, Reprocessed, EndToEndLatency, Lag, Moved, Unowned];
 const WRITE_DELAYS: &[OutcomeName] = &[WriteOutage, WriteLatency, EndToEndLatency];
 /// How much longer a failover can take on Kafka than in one run, depending on the moment of the crash.
 const FAILOVER_SPREAD: Duration = Duration::from_secs(3);
@@ -81,7 +82,8 @@ impl ProduceWorkload {
         let producer = options.producer();
         let mut questions = Vec::new();
 
-        let may_have_retried = run.faults.iter().any(|kind| *kind != FaultKind::ClientKill && !kind.hands_over());
+        let is_harmless = |kind| matches!(kind, FaultKind::ClientKill | FaultKind::ClientRate) || kind.hands_over();
+        let may_have_retried = !run.faults.iter().copied().all(is_harmless);
         if library == Library::KafkaJs && producer.idempotent && !self.waits && may_have_retried {
             let cause = "KafkaJS gives a retry new sequence numbers if sends overlap, and a run does not";
             let remedy = "await each send, and write waits = true";
