@@ -17,7 +17,7 @@ fn incident(name: &str) -> Vec<Finding> {
 }
 
 fn incident_variant(name: &str, variant: usize) -> Vec<Finding> {
-    let file = format!("{}/../../../scenarios/incidents/{name}.toml", env!("CARGO_MANIFEST_DIR"));
+    let file = format!("{}/../../scenarios/incidents/{name}.toml", env!("CARGO_MANIFEST_DIR"));
     let scenario = loading::load_file(&file).expect("the scenario is valid").variants.remove(variant).scenario;
     run(&scenario, 1, RunOptions::default()).findings
 }

@@ -9,7 +9,7 @@ use sim::{
 
 /// Returns the first variant of a scenario in `scenarios/outcomes`.
 fn load(name: &str) -> Scenario {
-    let file = format!("{}/../../../scenarios/outcomes/{name}.toml", env!("CARGO_MANIFEST_DIR"));
+    let file = format!("{}/../../scenarios/outcomes/{name}.toml", env!("CARGO_MANIFEST_DIR"));
     loading::load_file(&file).expect("the scenario is valid").variants.remove(0).scenario
 }
 

@@ -68,7 +68,7 @@ fn state_names_the_dead_member_for_which_a_rebalance_waits() {
 
 #[test]
 fn violation_names_the_clients_of_member_ids() {
-    let file = format!("{}/../../../scenarios/groups/slow-revocation.toml", env!("CARGO_MANIFEST_DIR"));
+    let file = format!("{}/../../scenarios/groups/slow-revocation.toml", env!("CARGO_MANIFEST_DIR"));
     let scenario = sim::loading::load_file(&file).expect("the scenario is valid").variants.remove(0).scenario;
     let options = RunOptions { mutant: Some("pending-revocation-is-free".into()), ..RunOptions::default() };
     let failure = run(&scenario, scenario.seeds[0], options).failure.expect("the mutant is caught");
