@@ -9,7 +9,12 @@ mod slow {
     use std::{fs, path::Path};
 
     const GUIDE: &str = "docs/scenarios.md";
-    const FIRST_SCENARIO: &str = "Run your first scenario";
+    /// The headings below which the guide builds its scenario, and those below which it adds the assertions.
+    const FIRST_STEPS: [&str; 3] =
+        ["1. Describe the cluster and its clients", "2. Inject a fault", "3. Limit what the clients experience"];
+    const ASSERTIONS: [&str; 4] =
+        ["4. Assert the state at one moment", "5. Assert over a window", "6. Set a deadline", OWN_CHECK];
+    const OWN_CHECK: &str = "7. Write a check of your own";
     const SCENARIO: &str = "scenarios/orders.toml";
     const RUN: &str = "gregor sim run scenarios/orders.toml";
 
@@ -39,16 +44,17 @@ mod slow {
     fn guide_to_scenarios_shows_what_its_commands_print() {
         let mut page = Page::read(GUIDE);
         let mut shell = Shell::open();
-        let scenario = page.toml(FIRST_SCENARIO);
-        shell.write(SCENARIO, &scenario);
+        let scenario = page.toml(&FIRST_STEPS);
+        shell.write(SCENARIO, &format!("{scenario}\n{}", page.toml(&ASSERTIONS)));
+        shell.write("scenarios/billed_once.py", &page.code(OWN_CHECK, "python"));
         configure_producer(&shell, "all");
-        page.follow(FIRST_SCENARIO, &mut shell);
+        page.follow("8. Run it", &mut shell);
 
         configure_producer(&shell, "1");
-        page.compare("Read the result", RUN, &mut shell);
+        page.compare("9. Read a failure", RUN, &mut shell);
 
         configure_producer(&shell, "all");
-        shell.write(SCENARIO, &format!("{scenario}\n{}", page.toml("Compare settings")));
+        shell.write(SCENARIO, &format!("{scenario}\n{}", page.toml(&["Compare settings"])));
         page.compare("Compare settings", RUN, &mut shell);
 
         page.finish(&[]);
@@ -76,7 +82,7 @@ mod slow {
     #[test]
     fn guide_to_replays_shows_what_its_commands_print() {
         let mut shell = Shell::open();
-        shell.write(SCENARIO, &Page::read(GUIDE).toml(FIRST_SCENARIO));
+        shell.write(SCENARIO, &Page::read(GUIDE).toml(&FIRST_STEPS));
         configure_producer(&shell, "1");
         shell.run("gregor sim run scenarios --no-advice");
         let (is_downloaded, _) = shell.run("mkdir ../failed && mv gregor-runs ../failed");

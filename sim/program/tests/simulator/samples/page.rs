@@ -109,9 +109,15 @@ impl Page {
         found.unwrap_or_else(|| panic!("there is no block of {language} below '{heading}'"))
     }
 
-    /// Returns the scenario, or the part of one, below a heading.
-    pub fn toml(&mut self, heading: &str) -> String {
-        self.block(heading, "toml").text.clone()
+    /// Returns the text of the first block in this language below a heading.
+    pub fn code(&mut self, heading: &str, language: &str) -> String {
+        self.block(heading, language).text.clone()
+    }
+
+    /// Joins the parts of a scenario that are below these headings.
+    pub fn toml(&mut self, headings: &[&str]) -> String {
+        let parts: Vec<String> = headings.iter().map(|heading| self.code(heading, "toml")).collect();
+        parts.join("\n")
     }
 
     /// Runs the commands below a heading. One without a sample must succeed.
