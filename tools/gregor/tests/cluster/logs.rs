@@ -1,5 +1,5 @@
 //! The default log, the metrics and `gregor doctor` of a real cluster name a killed node and a paused one.
-//! `sim/tests/runs/logs.rs` has the other ordinary faults.
+//! `sim/analysis/tests/runs/logs.rs` has the other ordinary faults.
 
 use super::{TestCluster, http_get};
 use std::{fs, thread, time::Duration};

@@ -21,7 +21,7 @@
 //! `real.rs`.
 //!
 //! Three things for users are opt-in, and affect no invariant: the faults that a sweep adds to their own scenario
-//! (`sim/src/search/swarm/given.rs`), the wording that explains a loss (`sim/src/run/findings.rs`), and the notes on where
+//! (`sim/src/search/swarm/given.rs`), the wording that explains a loss (`sim/analysis/src/findings.rs`), and the notes on where
 //! Kafka behaves otherwise (`tools/scenario/src/differences/table.rs`).
 
 use super::{
