@@ -13,7 +13,7 @@ use sim::{
 };
 
 /// The indent of an item, which is the width of a status and its gap.
-pub const INDENT: &str = "      ";
+const INDENT: &str = "      ";
 
 /// A line of the list.
 pub struct CheckedItem {
@@ -24,7 +24,12 @@ pub struct CheckedItem {
 impl CheckedItem {
     /// Formats the item for a terminal, below the line of its variant.
     pub fn text(&self) -> String {
-        format!("{INDENT}{:<6}{}", self.status, wrap(&self.text, &INDENT.repeat(2)).trim_start())
+        self.text_after(INDENT)
+    }
+
+    /// Formats the item for a terminal, with this indent.
+    pub fn text_after(&self, indent: &str) -> String {
+        format!("{indent}{:<6}{}", self.status, wrap(&self.text, &format!("{indent}{INDENT}")).trim_start())
     }
 
     /// Formats the item as an element of a nested list in Markdown.

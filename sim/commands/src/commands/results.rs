@@ -6,7 +6,7 @@ pub use analysis::report::text::{
 };
 pub use protocol::wording::counted;
 
-use super::checklist::{self, CheckedItem};
+use super::checklist;
 use administration::shell::option;
 use analysis::report::{
     describe_mutant,
@@ -96,10 +96,11 @@ pub fn single_run(run: &RunSummary) -> String {
     let state = format_failure_state(run.failure_state.as_deref(), "");
     let outcome =
         RunOutcome { assertions: run.assertions.clone(), failure: run.failure.clone(), ..RunOutcome::default() };
-    let assertions = String::from_iter(checklist::of_assertions(&[(run.seed, &outcome)]).iter().map(CheckedItem::text));
+    let assertions =
+        String::from_iter(checklist::of_assertions(&[(run.seed, &outcome)]).iter().map(|item| item.text_after("")));
     let printed = what_led_there(&outcome, "");
     let table = OutcomeTable::new("SEED", &[row]).with_scopes(std::slice::from_ref(&run.scoped));
-    format!("{}\n{}{assertions}{printed}{state}{findings}{caveats}{checked}", table.text(), wrap(&run.verdict, ""))
+    format!("{}{assertions}\n{}{printed}{state}{findings}{caveats}{checked}", table.text(), wrap(&run.verdict, ""))
 }
 
 /// Returns a line with the command that prints the requests before a violation or a failed assertion, or nothing
