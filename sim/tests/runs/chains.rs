@@ -261,5 +261,47 @@ fn harms_to_records_name_the_decision_that_caused_them() {
 #[test]
 fn outage_of_share_group_is_not_blamed_on_a_rebalance() {
     let findings = incident("poison-record");
-    assert_eq!(assert_chain(&findings, ReadOutage, &[], None), "");
+    let outage = findings.iter().find(|finding| finding.outcome == ReadOutage).expect("the outcome has a finding");
+    assert!(!outage.cause.contains("rebalance"), "{outage:?}");
+}
+
+/// Asserts that the cause of an outcome mentions all of these words.
+#[track_caller]
+fn assert_mentions(file: &str, outcome: OutcomeName, words: &[&str]) {
+    let findings = findings_of(file);
+    let finding = findings.iter().find(|finding| finding.outcome == outcome).expect("the outcome has a finding");
+    assert!(words.iter().all(|word| finding.cause.contains(word)), "{finding:?}");
+}
+
+#[test]
+fn read_outage_after_a_replaced_disk_names_the_timeout_of_the_fetch() {
+    let file = r#"
+title = "A leader is replaced with an empty disk"
+duration = "40s"
+timeline = [{ at = "10s", fault = "disk-replaced", node = "leader of orders-0", duration = "5s" }]
+cluster = { properties = { min.insync.replicas = 2 } }
+topic = [{ name = "orders", partitions = 3 }]
+workload = [{ kind = "produce", topic = "orders" }, { kind = "group", topic = "orders" }]
+expect = { read_outage = "15s" }"#;
+    assert_mentions(file, ReadOutage, &["loses its data disk", "(request.timeout.ms)"]);
+}
+
+#[test]
+fn write_outage_names_the_throttled_replica_that_the_high_watermark_waits_for() {
+    let file = r#"
+title = "The leader crashes during a throttled reassignment"
+duration = "50s"
+timeline = [
+  { at = "19s", operation = "throttle orders to 50000" },
+  { at = "20s", operation = "reassign orders-0 to 2,3,4" },
+  { at = "25s", fault = "kill", node = "leader of orders-0", duration = "10s" },
+]
+cluster = { brokers = 4, properties = { min.insync.replicas = 2 } }
+topic = [{ name = "orders", assignment = [[1, 2, 3]] }]
+workload = [
+  { kind = "produce", topic = "orders", record_bytes = 1000, rate_per_s = 30 },
+  { kind = "group", topic = "orders" },
+]
+expect = { write_outage = "5s" }"#;
+    assert_mentions(file, WriteOutage, &["waits for broker 4", "follower.replication.throttled.rate"]);
 }

@@ -221,8 +221,11 @@ impl OutcomeTable {
     /// Formats the table for a terminal. A footnote replaces the columns of zeros, except `LOST`. If the others do not
     /// fit, those about the assignments of groups get a table of their own.
     pub fn text(&self) -> String {
+        let is_of_groups = |name: OutcomeName| {
+            name.is_about_owners() || matches!(name, OutcomeName::Rebalances | OutcomeName::RebalanceTime)
+        };
         let is_zero = |column: &Column| {
-            let may_hide = |name: OutcomeName| (!name.is_time() || name.is_about_owners()) && name != OutcomeName::Lost;
+            let may_hide = |name: OutcomeName| (!name.is_time() || is_of_groups(name)) && name != OutcomeName::Lost;
             column.outcome.is_some_and(may_hide) && column.is_zero
         };
         let (zeros, columns): (Vec<Column>, Vec<Column>) = self.numbers.iter().cloned().partition(is_zero);
@@ -233,9 +236,6 @@ impl OutcomeTable {
         let mut text = if fits || !has_owners {
             self.block(&columns, true)
         } else {
-            let is_of_groups = |name: OutcomeName| {
-                name.is_about_owners() || matches!(name, OutcomeName::Rebalances | OutcomeName::RebalanceTime)
-            };
             let mut first = columns.clone();
             first.retain(|column| !column.outcome.is_some_and(is_of_groups));
             let mut second = columns;

@@ -7,10 +7,7 @@ impl History {
     }
 
     fn delete_topic(self, millis: u64) -> Self {
-        self.change_topic(
-            millis,
-            TopicAction::Deleted(TopicId(std::str::FromStr::from_str("00000000-0000-0000-0000-000000000007").unwrap())),
-        )
+        self.change_topic(millis, TopicAction::Deleted(TopicId(uuid::Uuid::from_u128(7))))
     }
 
     /// Sends a record that gets this offset.
