@@ -207,6 +207,11 @@ impl History {
                     for tp in partitions {
                         owners.insert(tp, &*member.client);
                         let last = last_owners.insert(tp, &*member.client);
+                        if last.is_none() {
+                            // A partition that a step has added lacks an owner from its first record.
+                            let own = self.sent().into_values().filter(|(_, to)| to.1 == tp.partition.0);
+                            unowned += own.map(|(sent_at, _)| at.saturating_sub(sent_at)).max().unwrap_or(0);
+                        }
                         moved += u64::from(*at >= began_at && last.is_some_and(|last| *last != *member.client));
                     }
                 }

@@ -144,7 +144,7 @@ mod tests {
         for (keys, expected) in [
             (STEP.to_owned(), "write rate_per_s = 200"),
             (format!("{STEP}, rate = 200"), "write 'rate_per_s'"),
-            (format!("{STEP}, rate_per_s = 100001"), "from 0 to 100000"),
+            (format!("{STEP}, rate_per_s = 100001, duration = '1s'"), "from 0 to 100000"),
             (format!("{STEP}, rate_per_s = 100000"), "the replicas would store"),
             ("at = '1s', fault = 'client-rate', rate_per_s = 5".into(), "needs a target"),
             ("at = '1s', fault = 'client-rate', rate_per_s = 5, node = 'consumer 1'".into(), "only the rate of"),
