@@ -24,6 +24,8 @@ use std::{
 };
 
 const SCENARIOS: &str = "../../scenarios";
+/// The folder of the examples of tests. Each shows that it reaches its subject by a change with which it fails.
+const GUARDS: &str = "guards/";
 
 /// Runs the first seed of a variant, which must pass.
 fn event_log(file: &str, Variant { name, scenario }: &Variant) -> String {
@@ -74,7 +76,7 @@ fn every_scenario_can_show_that_it_reaches_its_subject() {
     let mut lacking = Vec::new();
     for (name, text) in code_version::scenarios(SCENARIOS).expect("the scenarios are readable") {
         let variants = loading::load_text(&name, &text).expect("a checked-in scenario is valid").variants;
-        if !variants.iter().any(|variant| has_evidence(&variant.scenario)) {
+        if !name.starts_with(GUARDS) && !variants.iter().any(|variant| has_evidence(&variant.scenario)) {
             lacking.push(name);
         }
     }
@@ -107,6 +109,33 @@ fn has_snapshot(scenario: &str) -> bool {
 }
 
 mod slow {
+    use super::*;
+
+    /// Returns the texts between backticks in the line of a file that has this start.
+    fn quoted_in(text: &str, start: &str) -> Vec<String> {
+        let line = text.lines().find(|line| line.starts_with(start)).unwrap_or_else(|| panic!("{start} in {text}"));
+        line.split('`').skip(1).step_by(2).map(|quoted| quoted.replace("\\n", "\n")).collect()
+    }
+
+    #[test]
+    fn each_guard_fails_after_the_change_that_its_comment_proposes() {
+        let mut guards = code_version::scenarios(SCENARIOS).expect("the scenarios are readable");
+        guards.retain(|(name, _)| name.starts_with(GUARDS));
+        let own_check = "../../examples/ci/scenarios/billed-once.toml";
+        guards.push((own_check.into(), fs::read_to_string(own_check).unwrap()));
+        assert_eq!(guards.len(), 12);
+
+        for (name, text) in guards {
+            let change = quoted_in(&text, "# To see it fail");
+            let changed = loading::load_text(&name, &text.replacen(&change[0], &change[1], 1)).unwrap();
+            let scenario = changed.into_single().unwrap();
+            let mut outcome = analysis::run(&scenario, scenario.seeds[0], RunOptions::default());
+            analysis::check_command::execute_all(&scenario, &mut outcome);
+            let said = &quoted_in(&text, "# The run then says")[0];
+            assert!(outcome.failure.is_some() && outcome.verdict().contains(said), "{name}: {}", outcome.verdict());
+        }
+    }
+
     #[test]
     fn regressions_and_incidents_pass() {
         super::check_scenarios(super::is_past_failure);
