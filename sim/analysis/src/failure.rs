@@ -1,8 +1,10 @@
 //! Pure. Finds what a reader needs about the failure of a run: its moment, the state then, and what led there.
 
 use crate::event_log::{LineKind, event_lines, format_event_log, format_lines};
-use history::outcomes::OutcomeName::{Lost, Offline, ReadOutage, WriteOutage};
-use scenario::{Scenario, assertion::Assertion};
+use collections::SortedSet;
+use sim::{event::FIRST_CLIENT, recording::SIMULATOR};
+use history::outcomes::OutcomeName::{Lag, Lost, Offline, ReadOutage, WriteOutage};
+use scenario::{Bounds, Scenario, assertion::Assertion};
 use sim::{
     recording::{FailureSubject, RecordedEvent, cluster_state::ClusterState, filter::RunFilter, names::HostNames},
     run::{FailureKind, Finding, RunOutcome},
@@ -10,7 +12,7 @@ use sim::{
 };
 use std::{ops::Range, time::Duration};
 
-/// A failed assertion is shown with so many of the last faults, and so many of the last decisions.
+/// A failed assertion is shown with so many of the last faults and operations, and so many of the last decisions.
 const FAULTS_MAX: usize = 4;
 const DECISIONS_MAX: usize = 8;
 /// How far the detail of a recording reaches before and after its focus.
@@ -48,8 +50,12 @@ fn last_events(outcome: &RunOutcome, names: &HostNames, subject: &FailureSubject
     let mut lines = event_lines(&outcome.recorded, names, &filter);
     let mut room = [FAULTS_MAX, DECISIONS_MAX];
     lines.reverse();
+    // Of a client's retries, only the last remains.
+    let mut seen = SortedSet::new();
+    lines.retain(|line| line.node < FIRST_CLIENT || seen.insert((line.node, line.text.replace(char::is_numeric, ""))));
     lines.retain(|line| {
-        let room = &mut room[usize::from(line.kind != LineKind::Fault)];
+        let is_step = line.kind == LineKind::Fault || (line.kind == LineKind::Event && line.node == SIMULATOR);
+        let room = &mut room[usize::from(!is_step)];
         room.checked_sub(1).map(|left| *room = left).is_some()
     });
     lines.reverse();
@@ -62,6 +68,16 @@ pub fn failed_assertion<'a>(scenario: &'a Scenario, outcome: &RunOutcome) -> Opt
     scenario.assertions.iter().find(|assertion| assertion.to_string() == result.assertion)
 }
 
+/// Returns the scenario with a limit on the lag, if its failed assertion is about that. Only a lag beyond a limit has a
+/// finding.
+pub(crate) fn with_asserted_lag(scenario: &Scenario, outcome: &RunOutcome) -> Scenario {
+    let mut limited = scenario.clone();
+    if failed_assertion(scenario, outcome).is_some_and(|assertion| assertion.related_outcomes().contains(&Lag)) {
+        limited.expect.set(Lag, Some(Bounds::exactly(0)));
+    }
+    limited
+}
+
 /// Returns the findings that explain why a run has failed: those of its missed expectations, and those that have the
 /// same causes as its failed assertion, concern its partition, and have begun before it failed.
 pub fn causes<'a>(scenario: &Scenario, outcome: &'a RunOutcome) -> Vec<&'a Finding> {
@@ -71,8 +87,10 @@ pub fn causes<'a>(scenario: &Scenario, outcome: &'a RunOutcome) -> Vec<&'a Findi
         outcome.subject.as_ref().filter(|subject| subject.groups.is_empty() && !subject.partitions.is_empty());
     let explains = |finding: &&Finding| {
         let is_elsewhere = subject.is_some_and(|subject| !subject.partitions.contains(&finding.partition));
-        let is_earlier = failure.is_some_and(|failure| finding.from_seconds <= failure.at_seconds);
-        is_missed(outcome, finding) || (is_earlier && !is_elsewhere && related.contains(&finding.outcome))
+        let has_begun = failure.is_some_and(|failure| finding.from_seconds <= failure.at_seconds);
+        // An outage that is over can have left a lag, but says nothing about a later leader or ISR.
+        let is_over = subject.is_some() && failure.is_some_and(|failure| finding.at_seconds < failure.at_seconds);
+        is_missed(outcome, finding) || (has_begun && !is_over && !is_elsewhere && related.contains(&finding.outcome))
     };
     outcome.findings.iter().filter(explains).collect()
 }

@@ -20,7 +20,7 @@ use sim::run::{RunOptions, RunOutcome, run_with_causes};
 pub fn run(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
     let (mut outcome, causes) = run_with_causes(scenario, seed, options);
     if let Some(causes) = causes {
-        outcome.findings = findings::of_run(scenario, &causes);
+        outcome.findings = findings::of_run(&failure::with_asserted_lag(scenario, &outcome), &causes);
         outcome.findings.sort_by_key(|finding| outcome.missed.iter().all(|missed| missed.name != finding.outcome));
     }
     failure::describe(scenario, &mut outcome);

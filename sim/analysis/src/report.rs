@@ -24,7 +24,7 @@ use scenario::{Bounds, Scenario, TopicSpec, assertion::AssertionResult};
 use serde_json::{Value, json};
 use sim::{
     invariants, mutants,
-    recording::cluster_state::ClusterState,
+    recording::{FailureSubject, cluster_state::ClusterState},
     run::{Finding, RunFailure, RunOutcome, guarantee_note},
 };
 
@@ -96,7 +96,7 @@ fn data(summary: &RunSummary, scenario: &Scenario, outcome: &RunOutcome) -> Valu
         "headline": outcome.headline(),
         "checked": outcome.checked_sentence(),
         "failure": outcome.failure.as_ref().map(failure),
-        "subject": outcome.subject, "failure_state": outcome.failure_state.as_deref().map(state_tables),
+        "subject": outcome.subject, "failure_state": outcome.failure_state.as_deref().zip(outcome.subject.as_ref()).map(state_tables),
         "assertions": Vec::from_iter(outcome.assertions.iter().map(|it| assertion(it, outcome))),
         "outcomes": outcomes(scenario, outcome),
         "findings": Vec::from_iter(findings),
@@ -126,8 +126,8 @@ fn thinned(points: &[(i64, u64)]) -> Vec<(i64, u64)> {
     kept
 }
 
-fn state_tables(state: &ClusterState) -> Vec<Value> {
-    let tables = failure_tables(state).into_iter().map(|id| StateTable::of(state, &id));
+fn state_tables((state, subject): (&ClusterState, &FailureSubject)) -> Vec<Value> {
+    let tables = failure_tables(state, subject).into_iter().map(|id| StateTable::of(state, &id));
     tables
         .map(|table| json!({ "heading": table.heading, "columns": table.columns, "rows": table.cells(state) }))
         .collect()

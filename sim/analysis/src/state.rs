@@ -12,7 +12,7 @@ use crate::report::text::{WIDTH, lines_within};
 use serde::Serialize;
 use sim::{
     recording::{
-        RecordingEntry, SIMULATOR,
+        FailureSubject, RecordingEntry, SIMULATOR,
         cluster_state::{ClusterState, PartitionLabel},
         filter::RunFilter,
         timeline_start,
@@ -217,8 +217,15 @@ fn involves(state: &ClusterState, id: &TableId, host: i32) -> bool {
 }
 
 /// Returns the tables for the state of a failure's subject: its partitions and groups, or else the nodes.
-pub fn failure_tables(state: &ClusterState) -> Vec<TableId> {
-    let mut ids = Vec::from_iter(subject_ids(state));
+pub fn failure_tables(state: &ClusterState, subject: &FailureSubject) -> Vec<TableId> {
+    // The offsets of a group say enough about the partitions that it reads.
+    let is_only_read = |id: &TableId| match id {
+        TableId::Partition(label) if !subject.partitions.contains(&label.to_string()) => {
+            state.groups.values().any(|group| group.partitions.contains_key(label))
+        }
+        _ => false,
+    };
+    let mut ids = Vec::from_iter(subject_ids(state).filter(|id| !is_only_read(id)));
     if ids.is_empty() {
         ids.extend(TableId::OF_HOSTS);
     }
@@ -228,9 +235,9 @@ pub fn failure_tables(state: &ClusterState) -> Vec<TableId> {
 }
 
 /// Formats the state at a failure, if there is one. Each line starts with `indent`.
-pub fn format_failure_state(state: Option<&ClusterState>, indent: &str) -> String {
-    let Some(state) = state else { return String::new() };
-    format!("\n{indent}The state at that moment:\n{}\n", format_tables(state, &failure_tables(state), indent))
+pub fn format_failure_state(state: Option<&ClusterState>, subject: Option<&FailureSubject>, indent: &str) -> String {
+    let Some((state, subject)) = state.zip(subject) else { return String::new() };
+    format!("\n{indent}The state at that moment:\n{}\n", format_tables(state, &failure_tables(state, subject), indent))
 }
 
 /// Formats tables, each after an empty line.

@@ -164,8 +164,8 @@ impl ClusterState {
         self.partitions.entry(label.clone()).or_default()
     }
 
-    /// Returns the part of the state that a failure is about. A group comes with the partition that stores it, and a
-    /// transactional id with those in which it has an open transaction.
+    /// Returns the part of the state that a failure is about. A group comes with the partitions that store it
+    /// and that it reads, and a transactional id with those in which it has an open transaction.
     #[must_use]
     pub fn about(mut self, subject: &FailureSubject) -> Self {
         self.groups.retain(|id, _| subject.groups.contains(id));
@@ -174,7 +174,7 @@ impl ClusterState {
         };
         self.partitions.retain(|label, partition| {
             subject.partitions.contains(&label.to_string())
-                || self.groups.values().any(|group| group.status.stored_in == *label)
+                || self.groups.values().any(|group| group.status.stored_in == *label || group.partitions.contains_key(label))
                 || partition.offsets.open_transactions.iter().any(is_open)
         });
         self

@@ -286,7 +286,7 @@ pub fn record(folder: &Path, source: &str, run: (&SimJob, &Variant), outcome: &R
         timeline.push(b'\n');
     }
     let event_log = format_event_log(&outcome.recorded, &HostNames::of(&variant.scenario), &RunFilter::default());
-    let state = format_failure_state(outcome.failure_state.as_deref(), "");
+    let state = format_failure_state(outcome.failure_state.as_deref(), outcome.subject.as_ref(), "");
     let contents = [
         scenario.into_bytes(),
         timeline,

@@ -2,6 +2,7 @@
 
 use super::{NO_VALUE, StateRow, StateTable, cell, host_name, number_list};
 use groups::decision::Escaped;
+use protocol::wording::comma_list;
 use sim::recording::cluster_state::{ClusterState, PartitionLabel, PartitionState, ReplicaRole, ReplicaState};
 
 pub(super) fn replicas(state: &ClusterState, label: &PartitionLabel) -> StateTable {
@@ -24,7 +25,7 @@ fn heading(label: &PartitionLabel, PartitionState { committed, offsets, .. }: &P
         ("removing", &committed.removing),
     ];
     let lists = lists.into_iter().filter(|(_, brokers)| !brokers.is_empty());
-    parts.extend(lists.map(|(title, brokers)| format!("{title} {}", number_list(brokers))));
+    parts.extend(lists.map(|(title, brokers)| format!("{title} {}", comma_list(brokers))));
     let mut text =
         format!("{label}: the controller has committed {}, minimum ISR {}.", parts.join(", "), committed.min_isr);
 

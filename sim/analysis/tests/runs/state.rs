@@ -82,7 +82,7 @@ fn violation_has_the_state_of_its_partition_only_in_a_recorded_run() {
     assert_eq!(run_with(step, options.clone()).failure_state, None);
 
     let outcome = run_with(step, RunOptions { record: true, ..options });
-    let state = format_failure_state(outcome.failure_state.as_deref(), "");
+    let state = format_failure_state(outcome.failure_state.as_deref(), outcome.subject.as_ref(), "");
     assert!(state.contains("HIGH WATERMARK") && !state.contains("quorum"), "{state}");
 }
 

@@ -567,7 +567,7 @@ impl<'a> BatchReport<'a> {
             let mutant = results::mutant_lines(runs[0].done.job.mutant.as_deref());
             text.extend(mutant.iter().map(|line| format!("  {line}\n")));
             text += &results::what_led_there(&runs[0].done.outcome, "  ");
-            text += &format_failure_state(runs[0].done.outcome.failure_state.as_deref(), "  ");
+            text += &format_failure_state(runs[0].done.outcome.failure_state.as_deref(), runs[0].done.outcome.subject.as_ref(), "  ");
             text.extend(runs[0].advice().iter().map(AdviceItem::text));
             text += &results::service_explanation(runs[0].done.outcome.service.as_ref(), "  ");
             text.extend(runs[0].replay_command().map(|command| format!("  replay: {command}\n")));

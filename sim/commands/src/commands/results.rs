@@ -93,7 +93,7 @@ pub fn single_run(run: &RunSummary) -> String {
         .map(|caveat| wrap(caveat, ""))
         .collect();
     let checked = run.checked.as_ref().map(|sentence| wrap(sentence, "")).unwrap_or_default();
-    let state = format_failure_state(run.failure_state.as_deref(), "");
+    let state = format_failure_state(run.failure_state.as_deref(), run.subject.as_ref(), "");
     let outcome =
         RunOutcome { assertions: run.assertions.clone(), failure: run.failure.clone(), ..RunOutcome::default() };
     let assertions =
