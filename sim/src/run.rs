@@ -64,6 +64,8 @@ pub use scenario::{FailureKind, RunFailure};
 
 /// How long the cluster may take to start, and then the groups to form, in addition to the scenario's timeouts.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// A run that lasts this much longer than its timeline would never end.
+const TIME_AFTER_TIMELINE_MAX: Duration = Duration::from_secs(86_400);
 /// A run is stuck if its thread polls no task for this long in real time.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -139,7 +141,7 @@ fn run_once(scenario: &Scenario, seed: u64, options: RunOptions) -> (RunOutcome,
         buggify: scenario.stress,
         watchdog_timeout: STUCK_TIMEOUT,
         start_date_ms: options.start_date_ms,
-        ..simulation::SimOptions::default()
+        time_limit: Some(scenario.duration.0 + scenario.final_idle_time.0 + TIME_AFTER_TIMELINE_MAX),
     };
     // A panic ends the run without a result, but its time must be on the same clock as all others.
     let began_at = Arc::new(OnceLock::new());

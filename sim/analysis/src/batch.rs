@@ -5,6 +5,7 @@
 pub mod advice;
 pub mod driver;
 pub mod folder;
+pub mod interruption;
 pub mod lagging_followers;
 pub mod minimize;
 pub mod pins;

@@ -2,11 +2,13 @@
 
 use crate::event_log::{LineKind, event_lines, format_event_log, format_lines};
 use collections::SortedSet;
-use sim::{event::FIRST_CLIENT, recording::SIMULATOR};
 use history::outcomes::OutcomeName::{Lag, Lost, Offline, ReadOutage, WriteOutage};
 use scenario::{Bounds, Scenario, assertion::Assertion};
 use sim::{
-    recording::{FailureSubject, RecordedEvent, cluster_state::ClusterState, filter::RunFilter, names::HostNames},
+    event::FIRST_CLIENT,
+    recording::{
+        FailureSubject, RecordedEvent, SIMULATOR, cluster_state::ClusterState, filter::RunFilter, names::HostNames,
+    },
     run::{FailureKind, Finding, RunOutcome},
     time::{SimTime, in_seconds},
 };

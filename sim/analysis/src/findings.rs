@@ -35,13 +35,13 @@ use protocol::{
     wording::{capitalized, plural},
 };
 use scenario::{AdminOperation, Scenario, fault::FaultKind};
-use sim::run::{Finding, MissedScope, OfflinePartition, RunCauses};
 use sim::{
     ledger::Ledger,
     recording::{
         causes::{Acknowledgement, Causes, FaultSpan, Leadership, PartitionCauses, Removal, RemovalCause},
         names::HostNames,
     },
+    run::{Finding, MissedScope, OfflinePartition, RunCauses},
     time::{SimTime, in_seconds},
 };
 use std::{cmp::Reverse, time::Duration};

@@ -16,8 +16,12 @@ mod with_service;
 
 pub use with_command::{load_for_test, play_during};
 
-use crate::commands::checklist::{self, CheckedItem};
-use crate::commands::{batch::EXIT_INCONCLUSIVE, batch_report::HOW_TO_WAIVE, results};
+use crate::commands::{
+    batch::EXIT_INCONCLUSIVE,
+    batch_report::HOW_TO_WAIVE,
+    checklist::{self, CheckedItem},
+    results,
+};
 use cli::output::{CliError, OutputFormat, print_json};
 use judgement::HistoryRecorder;
 use open_questions::Participants;

@@ -1,11 +1,12 @@
-//! The subcommands of `gregor sim`. Each has one variant in [`SimCommand`] and one match arm in its `run`.
+//! The subcommands of `gregor sim`. Each has one variant in [`SimCommand`] and one match arm in its `dispatch`.
 
-use analysis::batch::{BatchError, driver, folder};
-use analysis::{check_command, failure};
+use analysis::{
+    batch::{BatchError, driver, folder, interruption},
+    check_command, failure,
+};
 use clap::Subcommand;
 use cli::output::CliError;
-use sim::time::SimTime;
-use sim::{mutants, run::RunOptions, scenario::schema, search::token::SimJob};
+use sim::{mutants, run::RunOptions, scenario::schema, search::token::SimJob, time::SimTime};
 use std::{ops::Range, path::PathBuf, process::ExitCode};
 
 mod advice;
@@ -136,6 +137,19 @@ fn mutants_or_report(text: &str) -> Result<String, String> {
 impl SimCommand {
     /// Runs the selected `gregor sim` subcommand.
     pub fn run(self) -> Result<ExitCode, CliError> {
+        if matches!(
+            self,
+            Self::Check(_) | Self::Run(_) | Self::Sweep(_) | Self::Shrink(_) | Self::Pin(_) | Self::Selftest(_)
+        ) {
+            interruption::watch()?;
+        }
+        self.dispatch().map_err(|error| match interruption::check() {
+            Ok(()) => error,
+            Err(interrupted) => CliError { message: interrupted.to_string(), code: interruption::EXIT_INTERRUPTED },
+        })
+    }
+
+    fn dispatch(self) -> Result<ExitCode, CliError> {
         match self {
             Self::Check(check) => check.run(),
             Self::Init(init) => init.run(),
@@ -190,6 +204,7 @@ impl SingleRunArgs {
             service_testing::jobs::run_here(&job, variant, self.out.as_deref(), self.record, files)
                 .map_err(cli_error)?
         } else {
+            driver::limit_cpu_time(&variant.scenario);
             let mut outcome = driver::run_in_process(&job, &variant.scenario, options);
             if self.out.is_some() && focus.is_none() {
                 outcome = driver::run_in_process(

@@ -242,8 +242,8 @@ pub fn read_recording(run: &str) -> Result<Recording, BatchError> {
 /// Runs a job with a service in a child process. Dropping the future ends the run and all its processes.
 async fn run_in_child(job: SimJob, options: ProcessOptions<'_>) -> Result<JobResult, BatchError> {
     // The child reports a scenario that cannot be read.
-    let further_rounds = driver::variant(&job).map_or(0, |variant| variant.scenario.rounds() - 1);
-    let outcome = driver::rerun(&job, ProcessOptions { further_rounds, ..options }).await?;
+    let service_rounds = driver::variant(&job).map_or(1, |variant| variant.scenario.rounds());
+    let outcome = driver::rerun(&job, ProcessOptions { service_rounds, ..options }).await?;
     let replay_hash = outcome.service.as_ref().and_then(|summary| summary.replay_hash.clone());
     Ok(JobResult { job, other_hash: replay_hash.filter(|hash| *hash != outcome.hash), outcome })
 }

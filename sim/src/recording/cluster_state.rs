@@ -174,7 +174,10 @@ impl ClusterState {
         };
         self.partitions.retain(|label, partition| {
             subject.partitions.contains(&label.to_string())
-                || self.groups.values().any(|group| group.status.stored_in == *label || group.partitions.contains_key(label))
+                || self
+                    .groups
+                    .values()
+                    .any(|group| group.status.stored_in == *label || group.partitions.contains_key(label))
                 || partition.offsets.open_transactions.iter().any(is_open)
         });
         self

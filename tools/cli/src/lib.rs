@@ -18,6 +18,7 @@ mod environment;
 mod health;
 pub mod help;
 mod http;
+mod input_lines;
 mod kafka_tools;
 pub mod logging;
 mod node_process;
@@ -50,7 +51,7 @@ pub struct Program {
 /// Runs the command that the arguments of the process name, and returns its exit code.
 pub fn main(program: &Program) -> ExitCode {
     allocator::limit_arenas();
-    output::exit_on_broken_pipe();
+    output::hide_panics_at_shutdown();
     let result = run(program);
     // The reason for the exit must be the last line: that is where people and the local cluster look for it.
     logging::summarise();

@@ -103,7 +103,7 @@ impl LogOptions {
                 let setter = filter_setter(logs.reload_handle());
                 logs.finish().with(RateLimit).with(SkipSimulated).init();
                 log_panics();
-                crate::output::exit_on_broken_pipe();
+                crate::output::hide_panics_at_shutdown();
                 setter
             }
         };

@@ -72,28 +72,20 @@ pub(crate) fn advise_execute() {
     crate::logging::announce(tracing::Level::INFO, "nothing was changed: add --execute to apply the plan");
 }
 
-/// The exit code that a shell reports for a process killed by `SIGPIPE`: 128 plus the signal number.
-const SIGPIPE_EXIT_CODE: i32 = 141;
-
-/// Makes the process exit silently when the reader closes standard output, as in `gregor sim list | head -1`. Rust
-/// ignores `SIGPIPE`, so `println!` would otherwise panic.
-pub fn exit_on_broken_pipe() {
+/// Hides the panic of a task that returns from a blocking call after the command has ended, and finds tokio's timers
+/// stopped.
+pub fn hide_panics_at_shutdown() {
     let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let message = panic.payload().downcast_ref::<String>();
-        if message
-            .is_some_and(|message| message.starts_with("failed printing to stdout") && message.contains("os error 32"))
-        {
-            std::process::exit(SIGPIPE_EXIT_CODE);
-        }
-        // A task that returns from a blocking call after the command has ended finds tokio's timers stopped.
         if !message.is_some_and(|message| message.ends_with("but it is being shutdown.")) {
             previous_hook(panic);
         }
     }));
 }
 
-/// The exit code of a [`stdout_error`] after the reader closed the pipe. The command exits without a message.
+/// The exit code of a [`stdout_error`] after the reader closed the pipe, which a shell also reports for `SIGPIPE`. The
+/// command exits without a message.
 pub const BROKEN_PIPE: u8 = 141;
 
 /// Converts an error from writing to standard output. A broken pipe gets the code [`BROKEN_PIPE`] and no message.

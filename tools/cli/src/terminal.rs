@@ -26,8 +26,8 @@ macro_rules! format_lines {
 /// Prints a sentence to standard output. No value can steer the terminal or add a line.
 #[macro_export]
 macro_rules! println {
-    () => { ::std::println!() };
-    ($($arguments:tt)+) => { ::std::println!("{}", $crate::format_lines!($($arguments)+)) };
+    () => { $crate::terminal::write_or_exit("\n") };
+    ($($arguments:tt)+) => { $crate::terminal::write_or_exit(&::std::format!("{}\n", $crate::format_lines!($($arguments)+))) };
 }
 
 /// Prints a sentence to standard error. No value can steer the terminal or add a line.
@@ -40,13 +40,24 @@ macro_rules! eprintln {
 /// Prints a block of lines to standard output. No value can steer the terminal.
 #[macro_export]
 macro_rules! print {
-    ($($arguments:tt)+) => { ::std::print!("{}", $crate::terminal::escaping::block(&::std::format!($($arguments)+))) };
+    ($($arguments:tt)+) => { $crate::terminal::write_or_exit(&$crate::terminal::escaping::block(&::std::format!($($arguments)+))) };
 }
 
 /// Prints a block of lines to standard error. No value can steer the terminal.
 #[macro_export]
 macro_rules! eprint {
     ($($arguments:tt)+) => { ::std::eprint!("{}", $crate::terminal::escaping::block(&::std::format!($($arguments)+))) };
+}
+
+/// Writes text that is escaped already to standard output. If that fails, the process exits: silently if the reader has
+/// closed the pipe, as in `gregor sim list | head -1`, and otherwise with one line.
+pub fn write_or_exit(text: &str) {
+    let Err(error) = io::stdout().lock().write_all(text.as_bytes()) else { return };
+    let CliError { message, code } = stdout_error(error);
+    if !message.is_empty() {
+        writeln!(io::stderr(), "{}cannot write to standard output: {message}", protocol::wording::ERROR_PREFIX).ok();
+    }
+    std::process::exit(code.into())
 }
 
 /// Buffered standard output for data, which another program must get byte for byte.

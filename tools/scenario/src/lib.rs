@@ -97,7 +97,7 @@ use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
+use std::{num::NonZeroU16, time::Duration};
 
 /// A cluster, its clients, a timeline of faults, and what the clients may experience.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -124,6 +124,11 @@ pub struct Scenario {
     /// The length of the timeline. Afterwards all faults end, the cluster recovers, and all records are read. With a
     /// service it is an upper bound: the timeline ends once no step is left that could happen.
     pub duration: TimeSpan,
+    /// Multiplies the limits of a run: 1,000,000 records, 1 GB of values on all replicas together, and 30 minutes of CPU
+    /// time. A million records need about 3 GB of memory. The default is 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<u16>")]
+    pub limit_factor: Option<NonZeroU16>,
     /// Makes the run harder. Nodes sometimes do what is legal but rare, such as answering a fetch without waiting, and
     /// one more node is killed after the cluster has recovered. A simulated operator forces an election for each
     /// partition that stays offline.
@@ -245,6 +250,11 @@ impl Scenario {
     /// Returns the limit on the faults. A scripted timeline has none.
     pub fn budget(&self) -> Budget {
         self.generated.map_or(Budget::Beyond, |generated| generated.budget)
+    }
+
+    /// Returns the number by which the limits of a run are multiplied.
+    pub fn limit_factor(&self) -> u16 {
+        self.limit_factor.map_or(1, NonZeroU16::get)
     }
 
     /// Returns whether a run may skip any step, because the timeline is random and has not been pinned.

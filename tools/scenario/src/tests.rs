@@ -314,3 +314,12 @@ fn missed_expectation_shows_enough_digits_to_differ_from_its_bound() {
     assert_eq!(message(112, 50), "write_outage is 0.112 s, expected at most 0.05 s");
     assert_eq!(message(15_001, 15_000), "write_outage is 15.001 s, expected at most 15.0 s");
 }
+
+#[test]
+fn scenario_with_too_many_records_is_refused_with_the_factor_that_admits_it() {
+    let text = "title = 't'\nduration = '1h'\ntopic = [{ name = 'a' }]\n\
+                workload = [{ kind = 'produce', topic = 'a', rate_per_s = 1000 }]";
+    let error = Scenario::parse(text).unwrap_err().message;
+    assert!(error.contains("would write 3600000 records") && error.contains("limit_factor = 4"), "{error}");
+    assert!(Scenario::parse(&format!("limit_factor = 4\n{text}")).is_ok());
+}

@@ -4,8 +4,7 @@ use super::{
     BatchError,
     runner::{self, CachingRunner},
 };
-use crate::batch::driver;
-use crate::failure;
+use crate::{batch::driver, failure};
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes, Scope};
 use scenario::{

@@ -3,9 +3,11 @@
 //! A separate process prevents static state from carrying over to the next run. The second run gets a different working
 //! directory, environment and time zone, which exposes host state that leaks into the simulation.
 
+use super::interruption;
 use crate::batch::repin;
 use collections::SortedMap;
 use runtime::{disk::Disk, time};
+use rustix::process::Signal;
 use scenario::{Scenario, ScenarioFile, Variant};
 use sim::{
     loading,
@@ -19,14 +21,17 @@ use sim::{
 use std::{
     collections::VecDeque,
     io::Write,
+    os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
 };
 use tempfile::NamedTempFile;
 
-/// The wall-clock limit for one run, in seconds, after which its process is killed. It applies to each round of a service.
-const RUN_SECONDS_MAX: u64 = 600;
+/// The CPU time after which the process of a run is killed, in seconds. A scenario's `limit_factor` multiplies it.
+const CPU_SECONDS_MAX: u64 = 1_800;
+/// The real time after which the process of a run with a service is killed, for each round.
+const SERVICE_ROUND_MAX: Duration = Duration::from_secs(600);
 
 /// The name of the failure of a run whose process crashed or was killed.
 pub const PROCESS_FAILURE: &str = "process";
@@ -110,6 +115,16 @@ pub fn run_in_process(job: &SimJob, scenario: &Scenario, options: RunOptions) ->
 /// Returns the options that record a run for its directory, with the detail around its `focus`.
 pub fn recording_options(focus: SimTime) -> RunOptions {
     RunOptions { record: true, detail: crate::failure::detail_around(focus), ..RunOptions::default() }
+}
+
+/// Limits the CPU time of this process to that of one run of a scenario. A lower limit stays.
+pub fn limit_cpu_time(scenario: &Scenario) {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let seconds = CPU_SECONDS_MAX * u64::from(scenario.limit_factor());
+    let old = getrlimit(Resource::Cpu);
+    if old.current.is_none_or(|current| current > seconds) {
+        setrlimit(Resource::Cpu, Rlimit { current: Some(seconds), ..old }).ok();
+    }
 }
 
 /// Returns the CPU time that this process has used, in seconds.
@@ -204,8 +219,8 @@ pub struct ProcessOptions<'a> {
     pub output_file: Option<&'a Path>,
     /// The file in which a run with a service keeps its progress.
     pub status_file: Option<&'a Path>,
-    /// The number of its rounds after the first.
-    pub further_rounds: u32,
+    /// The number of its rounds, or 0 without a service.
+    pub service_rounds: u32,
 }
 
 struct RunningJob {
@@ -216,7 +231,8 @@ struct RunningJob {
     /// The process's standard error.
     errors: NamedTempFile,
     started_at: time::Instant,
-    seconds_max: u64,
+    /// The limit of a run with a service, which takes real time. Any other run may wait as long as the host makes it.
+    real_time_max: Option<Duration>,
     has_timed_out: bool,
     has_mutant: bool,
 }
@@ -303,11 +319,13 @@ pub async fn for_each_result(
             break;
         }
         time::sleep(running.iter().map(RunningJob::poll_interval).min().unwrap_or_default()).await;
+        interruption::check()?;
         for at in (0..running.len()).rev() {
             if !running[at].has_exited() {
                 continue;
             }
             let mut ended = running.swap_remove(at);
+            ended.check_interruption()?;
             let outcome = ended.outcome(&scratch.disk);
             let (outcome, second) = match (runs_twice(ended.job), unpaired.remove(&ended.job)) {
                 (false, _) => (outcome, None),
@@ -355,7 +373,9 @@ pub async fn rerun(job: &SimJob, options: ProcessOptions<'_>) -> std::io::Result
     let mut running = start(job, 0, options, &scratch)?;
     while !running.has_exited() {
         time::sleep(running.poll_interval()).await;
+        interruption::check()?;
     }
+    running.check_interruption()?;
     Ok(running.outcome(&scratch.disk))
 }
 
@@ -403,11 +423,19 @@ impl RunningJob {
 
     fn has_exited(&mut self) -> bool {
         let is_running = matches!(self.child.try_wait(), Ok(None));
-        if is_running && self.started_at.elapsed() > Duration::from_secs(self.seconds_max) {
+        if is_running && self.real_time_max.is_some_and(|limit| self.started_at.elapsed() > limit) {
             self.has_timed_out = true;
             self.child.kill().ok();
         }
         !is_running
+    }
+
+    /// Ctrl-C reaches all processes at once, so this one may have died of it before its parent has noticed.
+    fn check_interruption(&mut self) -> std::io::Result<()> {
+        if self.child.wait()?.signal() == Some(Signal::INT.as_raw()) {
+            interruption::note();
+        }
+        interruption::check()
     }
 
     /// Returns the outcome that the exited process has reported, or else a failure that says how it ended.
@@ -423,14 +451,19 @@ impl RunningJob {
     }
 
     fn describe_end(&mut self, errors: &str) -> String {
-        if self.has_timed_out {
+        if let Some(limit) = self.real_time_max.filter(|_| self.has_timed_out) {
             return format!(
-                "its process was killed at the limit of {} s of real time: shorten the duration, or lower the clients' \
-                 rate",
-                self.seconds_max
+                "its process was killed at the limit of {} s of real time: shorten the duration",
+                limit.as_secs()
             );
         }
-        let status = self.child.wait().map_or_else(|error| error.to_string(), |status| status.to_string());
+        let status = self.child.wait();
+        if status.as_ref().is_ok_and(|status| status.signal() == Some(Signal::XCPU.as_raw())) {
+            return "its process has reached the limit on CPU time: shorten the duration, lower the clients' rate, or raise \
+                    'limit_factor'"
+                .into();
+        }
+        let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());
         let is_message = |line: &&str| !line.starts_with("note:") && !line.starts_with(VIOLATION_PREFIX);
         let last = errors.lines().filter(is_message).rfind(|line| !line.trim().is_empty());
         let last = last.map_or(String::new(), |line| {
@@ -484,7 +517,7 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
     let child = command.env("RUST_BACKTRACE", "0").args(["--", &job.source]).spawn()?;
     let second = options.second;
     let started_at = time::now();
-    let seconds_max = RUN_SECONDS_MAX * (1 + u64::from(options.further_rounds));
+    let real_time_max = (options.service_rounds > 0).then(|| SERVICE_ROUND_MAX * options.service_rounds);
     let has_mutant = job.mutant.is_some();
     Ok(RunningJob {
         job: index,
@@ -493,7 +526,7 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
         report,
         errors,
         started_at,
-        seconds_max,
+        real_time_max,
         has_timed_out: false,
         has_mutant,
     })

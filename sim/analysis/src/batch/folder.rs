@@ -4,7 +4,6 @@
 //! has no matrix and needs no other file, so the directory replays wherever it is moved.
 
 use super::BatchError;
-use crate::state::format_failure_state;
 use crate::{
     event_log::format_event_log,
     report::{
@@ -13,6 +12,7 @@ use crate::{
         summary::{self, RunSummary},
         text::quoted,
     },
+    state::format_failure_state,
 };
 use collections::SortedSet;
 use runtime::{disk::Disk, task::block_on_real};

@@ -9,8 +9,10 @@ pub mod marks;
 use collections::SortedMap;
 use scenario::Scenario;
 use serde::Deserialize;
-use sim::run::{FailureKind, RunFailure, RunOutcome};
-use sim::search::token::SimJob;
+use sim::{
+    run::{FailureKind, RunFailure, RunOutcome},
+    search::token::SimJob,
+};
 use std::{collections::VecDeque, ops::Range};
 
 /// Returns the failure with which a run catches its mutant: a violation or a missed expectation. A step that did not

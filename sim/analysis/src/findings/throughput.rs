@@ -103,7 +103,8 @@ impl Explainer<'_> {
         self.add_rate_changes(&mut chain, from.min(to)..to);
         self.add_growing_lag(&mut chain, measured);
         let summary = format!("A reader fell behind by {} {}.", counted(peak, "record"), self.period(from, to));
-        Some(self.caused_by(self.finding(OutcomeName::Lag, to, summary, String::new()), &chain))
+        let finding = self.caused_by(self.finding(OutcomeName::Lag, to, summary, String::new()), &chain);
+        Some(Finding { from_seconds: self.seconds(from.min(to)), ..finding })
     }
 
     /// Explains why fewer records were acknowledged than the scenario states.

@@ -10,25 +10,27 @@ use super::{
     runner::{self, RunCounter},
 };
 use crate::progress::Progress;
-use analysis::batch::{
-    advice::AdviceCase,
-    driver::{self, JobPlan, JobResult},
-    folder,
-    runner::CachingRunner,
-    selection::SelectedScenario,
+use analysis::{
+    batch::{
+        advice::AdviceCase,
+        driver::{self, JobPlan, JobResult},
+        folder, interruption,
+        runner::CachingRunner,
+        selection::SelectedScenario,
+    },
+    failure,
 };
-use analysis::failure;
 use cli::output::{self, CliError, OutputFormat};
 use collections::SortedMap;
 use runtime::{task::block_on_real, time};
 use service_testing::jobs;
-use sim::time::SimTime;
 use sim::{
-    run::FailureKind,
+    run::{FailureKind, RunOutcome},
     search::{
         coverage::{Coverage, MIN_RUNS, StateGrowth},
         token::{ReplayToken, SimJob},
     },
+    time::SimTime,
 };
 use std::{path::PathBuf, rc::Rc};
 
@@ -159,7 +161,14 @@ impl BatchArgs {
         });
         let mut progress = driver::JobProgress::default();
         let mut growth = spec.command.has_random_faults().then(StateGrowth::default);
+        let mut all = Vec::new();
         let mut on_result = |done: &JobResult| {
+            // A long sweep has no room for the states.
+            all.push(JobResult {
+                outcome: RunOutcome { states: Vec::new(), ..done.outcome.clone() },
+                job: done.job.clone(),
+                other_hash: done.other_hash.clone(),
+            });
             progress.add(done);
             let states = growth.as_mut().map(|growth| {
                 growth.add(&done.outcome);
@@ -175,23 +184,23 @@ impl BatchArgs {
             }
         };
 
-        let mut all = block_on_real(driver::execute(spec.plan(jobs), |_, done| on_result(done)))?;
-        let service_runs = jobs::run_in_turn(with_services, &self.out, spec.twice_every.is_some(), &mut on_result);
-        all.extend(block_on_real(service_runs).map_err(cli_error)?);
+        let finished = block_on_real(async {
+            driver::for_each_result(spec.plan(jobs), async |_, done| {
+                on_result(&done);
+                Ok(())
+            })
+            .await?;
+            jobs::run_in_turn(with_services, &self.out, spec.twice_every.is_some(), &mut on_result).await
+        });
         drop(counter);
+        if interruption::check().is_ok() {
+            finished.map_err(cli_error)?;
+        }
 
         let mut report = BatchReport::new(spec.command, spec.scenarios, all);
         report.is_verbose = spec.is_verbose;
-        // The results matter more than their directories.
-        if let Err(error) = self.record_failures(&mut report, spec.parallel) {
-            eprintln!("warning: {error}");
-        }
-        if spec.gives_advice {
-            advise(&mut report, spec.parallel)?;
-            if let Err(error) = record_advice(&report) {
-                eprintln!("warning: {error}");
-            }
-            self.run_with_lagging_followers(&mut report);
+        if interruption::check().is_ok() {
+            self.investigate(&mut report, spec);
         }
         spec.scenarios.iter().try_for_each(SelectedScenario::check_unchanged).map_err(cli_error)?;
         report.seconds = started_at.elapsed().as_secs_f64();
@@ -204,9 +213,11 @@ impl BatchArgs {
         report.repeated =
             spec.twice_every.map_or(0, |every| (0..count).filter(|job| driver::is_sampled(*job, every)).count());
         report.problems.extend(
-            (count < required && spec.deadline.is_some())
+            (count < required && spec.deadline.is_some_and(|deadline| time::now() >= deadline))
                 .then(|| format!("the time limit expired after {count} of {required} runs")),
         );
+        let is_interrupted = interruption::check().is_err();
+        report.problems.extend(is_interrupted.then(|| format!("interrupted after {}", results::counted(count, "run"))));
         if misses_coverage {
             report.problems.push("the search missed a coverage point".into());
         }
@@ -219,10 +230,26 @@ impl BatchArgs {
         // The results are printed first, because the disk may be full.
         files.write(&report)?;
         Ok(match exit_code(&report.runs) {
+            _ if is_interrupted => interruption::EXIT_INTERRUPTED,
             0 if count < required || !unused.is_empty() => EXIT_INCONCLUSIVE,
             0 if misses_coverage => EXIT_COVERAGE_MISSED,
             code => code,
         })
+    }
+
+    /// Writes the directories of failed runs, and makes the further runs. An error is only a warning, because the results
+    /// matter more.
+    fn investigate(&self, report: &mut BatchReport<'_>, spec: &BatchSpec<'_>) {
+        let warn = |result: Result<(), CliError>| {
+            if let Some(error) = result.err().filter(|_| interruption::check().is_ok()) {
+                eprintln!("warning: {error}");
+            }
+        };
+        warn(self.record_failures(report, spec.parallel));
+        if spec.gives_advice {
+            warn(advise(report, spec.parallel).and_then(|()| record_advice(report)));
+            self.run_with_lagging_followers(report);
+        }
     }
 
     fn print(

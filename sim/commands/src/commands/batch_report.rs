@@ -6,9 +6,10 @@ use super::{
 };
 use analysis::{
     batch::{self, driver::JobResult, folder, lagging_followers::LaggingRun, selection::SelectedScenario},
+    failure,
     report::advice::{self, AdviceItem},
+    state::format_failure_state,
 };
-use analysis::{failure, state::format_failure_state};
 use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
 use serde_json::{Value, json};
@@ -567,7 +568,11 @@ impl<'a> BatchReport<'a> {
             let mutant = results::mutant_lines(runs[0].done.job.mutant.as_deref());
             text.extend(mutant.iter().map(|line| format!("  {line}\n")));
             text += &results::what_led_there(&runs[0].done.outcome, "  ");
-            text += &format_failure_state(runs[0].done.outcome.failure_state.as_deref(), runs[0].done.outcome.subject.as_ref(), "  ");
+            text += &format_failure_state(
+                runs[0].done.outcome.failure_state.as_deref(),
+                runs[0].done.outcome.subject.as_ref(),
+                "  ",
+            );
             text.extend(runs[0].advice().iter().map(AdviceItem::text));
             text += &results::service_explanation(runs[0].done.outcome.service.as_ref(), "  ");
             text.extend(runs[0].replay_command().map(|command| format!("  replay: {command}\n")));

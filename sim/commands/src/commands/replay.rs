@@ -8,11 +8,13 @@ use super::{
 use crate::progress::Progress;
 use analysis::{
     batch::{driver, folder, saving, selection::ScenarioSelection},
+    check_command,
     event_log::format_event_log,
+    failure,
     report::{advice::AdviceItem, summary::RunSummary},
+    state::SelectedState,
     trace::{self, TraceLine},
 };
-use analysis::{check_command, failure, state::SelectedState};
 use cli::{
     logging::{self, LogFormat},
     output::{CliError, OutputFormat},
@@ -23,10 +25,10 @@ use sim::{
     mutants,
     recording::{capture::CaptureOptions, names::HostNames},
     run::{RunFailure, RunOptions, RunOutcome},
-    scenario::{Scenario, Variant},
+    scenario::{Scenario, Variant, assertion::AssertionResult},
     search::token::{self, ReplayToken, ScenarioSource, SimJob},
+    time::SimTime,
 };
-use sim::{scenario::assertion::AssertionResult, time::SimTime};
 use std::{
     ops::Range,
     path::{Path, PathBuf},

@@ -8,18 +8,22 @@ pub use protocol::wording::counted;
 
 use super::checklist;
 use administration::shell::option;
-use analysis::report::{
-    describe_mutant,
-    summary::RunSummary,
-    text::{WIDTH, lines_within},
+use analysis::{
+    report::{
+        describe_mutant,
+        summary::RunSummary,
+        text::{WIDTH, lines_within},
+    },
+    state::format_failure_state,
 };
-use analysis::state::format_failure_state;
 use history::outcomes::{OutcomeName, Outcomes, Scope};
-use sim::scenario::assertion::{AssertionResult, AssertionVerdict};
 use sim::{
     external::ServiceSummary,
     run::{FailureKind, RunFailure, RunOutcome},
-    scenario::open_question::RunQuestions,
+    scenario::{
+        assertion::{AssertionResult, AssertionVerdict},
+        open_question::RunQuestions,
+    },
 };
 
 /// The width to which a table may wrap its first column.

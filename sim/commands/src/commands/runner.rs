@@ -1,8 +1,10 @@
 //! Shows the progress of runs in child processes.
 
 use crate::progress::Progress;
-use analysis::batch::driver::{self, JobPlan, JobProgress, JobResult};
-use analysis::batch::folder;
+use analysis::batch::{
+    driver::{self, JobPlan, JobProgress, JobResult},
+    folder,
+};
 use runtime::{task::block_on_real, time};
 use sim::search::token::SimJob;
 use std::{cell::RefCell, io, time::Duration};

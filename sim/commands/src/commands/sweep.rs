@@ -5,14 +5,12 @@ use super::{
     batch_report::BatchCommand,
     cli_error, results, seed_count, seed_number,
 };
-use analysis::batch::selection::ScenarioSelection;
-use analysis::batch::selection::SelectedScenario;
+use analysis::batch::selection::{ScenarioSelection, SelectedScenario};
 use cli::output::CliError;
 use collections::SortedSet;
 use runtime::time;
-use sim::scenario::Expect;
 use sim::{
-    scenario::TimeSpan,
+    scenario::{Expect, TimeSpan},
     search::token::{ScenarioSource, SimJob},
 };
 use std::process::ExitCode;

@@ -2,7 +2,11 @@
 
 use super::program;
 use serde_json::Value;
-use std::{fs, process::Command};
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    process::{Command, Stdio},
+};
 use tempfile::TempDir;
 
 /// Loses records with `acks=1`, and none with `acks=all`.
@@ -524,4 +528,26 @@ fn service_that_cannot_be_tested_is_a_usage_error_with_its_output() {
         let (_, errors) = project.sim(&format!("service --input-topic in --output-topic out -- {command}"), 2);
         assert!(errors.contains(expected), "{errors}");
     }
+}
+
+#[test]
+fn interrupted_run_reports_what_has_finished_and_leaves_no_temporary_file() {
+    let project = Project::new();
+    let scenario = |duration| format!("title = 't'\nduration = '{duration}'\ntopic = [{{ name = 'a' }}]\n");
+    project.write("two/a.toml", &scenario("1s"));
+    project.write("two/b.toml", &scenario("20h"));
+    let temporary = tempfile::tempdir().unwrap();
+    let mut command = Command::new(program());
+    command.args(["sim", "run", "two", "-j1", "--junit", "junit.xml"]).current_dir(project.0.path());
+    let mut child =
+        command.env("TMPDIR", temporary.path()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+
+    let mut progress = BufReader::new(child.stderr.take().unwrap()).lines();
+    assert!(progress.any(|line| line.unwrap().contains("running two/b.toml, seed 1")));
+    assert!(Command::new("sh").arg("-c").arg(format!("kill -INT {}", child.id())).status().unwrap().success());
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(130));
+    assert!(String::from_utf8_lossy(&output.stdout).ends_with("interrupted after 1 run\n"));
+    assert!(project.read("junit.xml").contains("tests=\"2\""));
+    assert_eq!(fs::read_dir(temporary.path()).unwrap().count(), 0);
 }

@@ -103,7 +103,8 @@ impl GroupTracker {
         let names = update.names;
         match event {
             ReplicaEvent::CoordinatorLoaded { partition, leader_epoch, recorded, .. } => {
-                if self.load(broker, *partition, *leader_epoch) {
+                let is_latest = self.load(broker, *partition, *leader_epoch);
+                if is_latest {
                     self.apply(*partition, &recorded.records(), None, names);
                     for (producer, record) in recorded.pending_offsets() {
                         self.apply(*partition, &[record], Some(producer), names);

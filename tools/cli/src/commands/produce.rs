@@ -21,7 +21,7 @@ use collections::SortedMap;
 use protocol::ids::PartitionIndex;
 use runtime::{sync::mpsc, task::block_on_real};
 use std::{
-    io::{self, BufRead},
+    io,
     process::ExitCode,
     sync::{
         Arc,
@@ -221,7 +221,11 @@ impl ProduceArgs {
 /// Reads standard input on a thread that does not delay the exit of the process.
 fn read_lines() -> io::Result<mpsc::Receiver<io::Result<Vec<u8>>>> {
     let (sender, lines) = mpsc::channel(LINES_AHEAD);
-    let read = move || drop(io::stdin().lock().split(b'\n').try_for_each(|line| sender.blocking_send(line)));
+    let request_bytes = ProducerOptions::default().request_bytes;
+    let read = move || {
+        let mut lines = crate::input_lines::lines(io::stdin().lock(), request_bytes);
+        drop(lines.try_for_each(|line| sender.blocking_send(line)));
+    };
     runtime::task::spawn_detached_thread("stdin", read)?;
     Ok(lines)
 }

@@ -15,7 +15,7 @@ use line_reader::LineReader;
 use protocol::compression::Compression;
 use runtime::task::block_on_real;
 use std::{
-    io::{BufRead, IsTerminal, Write},
+    io::{IsTerminal, Write},
     process::ExitCode,
     sync::{
         Arc,
@@ -168,7 +168,9 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
         let deliveries = DeliveryReporter::start(move |sizes, result| shared.report(sizes, result));
         let sent = async {
             prompt(is_terminal)?;
-            for (line, number) in std::io::stdin().lock().split(b'\n').zip(1..) {
+            for (line, number) in
+                crate::input_lines::lines(std::io::stdin().lock(), config.producer.request_bytes).zip(1..)
+            {
                 let line = line?;
                 let record = reader.record(line.strip_suffix(b"\r").unwrap_or(&line), number)?;
                 let sizes = (record.key.as_ref().map(|key| key.len()), record.value.as_ref().map(|value| value.len()));

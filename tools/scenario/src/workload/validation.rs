@@ -14,6 +14,8 @@ const CLIENTS_MAX: i32 = 200;
 const RECORD_BYTES_MAX: u32 = 20_000_000;
 /// The most bytes of values that a scenario may write to all replicas together. Simulated disks are in memory.
 const STORED_BYTES_MAX: f64 = 1e9;
+/// The most records that all clients together may write. The checker keeps each in memory.
+const RECORDS_MAX: f64 = 1e6;
 const PROCESSING_TIME_MAX: Duration = Duration::from_secs(3_600);
 
 impl Workload {
@@ -83,7 +85,8 @@ impl Workload {
         if let Some(id) = self.settings().bootstrap.iter().find(|id| !(1..=brokers).contains(*id)) {
             return fail("bootstrap", format!("broker {id} does not exist: write ids from 1 to {brokers}"));
         }
-        self.check_record_bytes(scenario).or_else(|message| fail("record_bytes", message))
+        self.check_record_bytes(scenario).or_else(|message| fail("record_bytes", message))?;
+        self.check_record_count(scenario).or_else(|message| fail("rate_per_s", message))
     }
 
     fn check_record_bytes(&self, scenario: &Scenario) -> Result<(), String> {
@@ -91,25 +94,47 @@ impl Workload {
         if !(RecordTag::BYTES as u32..=RECORD_BYTES_MAX).contains(&bytes) {
             return Err(format!("'record_bytes' must be from {} to {RECORD_BYTES_MAX}", RecordTag::BYTES));
         }
-        match (1..).zip(scenario.clients()).map(|(number, client)| client.stored_bytes(scenario, number)).sum::<f64>() {
-            ..=STORED_BYTES_MAX => Ok(()),
-            total => Err(format!(
-                "the replicas would store {:.1} GB, but a run has room for {} GB: lower 'record_bytes', 'rate_per_s', \
-                 'records' or 'duration'",
-                total / 1e9,
-                STORED_BYTES_MAX / 1e9
-            )),
+        let total: f64 =
+            (1..).zip(scenario.clients()).map(|(number, client)| client.stored_bytes(scenario, number)).sum();
+        let limit = STORED_BYTES_MAX * f64::from(scenario.limit_factor());
+        if total <= limit {
+            return Ok(());
         }
+        Err(format!(
+            "the replicas would store {:.1} GB, but a run has room for {} GB: lower 'record_bytes', 'rate_per_s', \
+             'records' or 'duration', or write limit_factor = {} at the top",
+            total / 1e9,
+            limit / 1e9,
+            (total / STORED_BYTES_MAX).ceil()
+        ))
+    }
+
+    fn check_record_count(&self, scenario: &Scenario) -> Result<(), String> {
+        let total: f64 =
+            (1..).zip(scenario.clients()).map(|(number, client)| client.records_of(scenario, number)).sum();
+        let limit = RECORDS_MAX * f64::from(scenario.limit_factor());
+        if total <= limit || self.traffic().is_none() || scenario.service().is_some() {
+            return Ok(());
+        }
+        Err(format!(
+            "the clients would write {total} records, but a run has room for {limit}: lower 'rate_per_s', 'records' or \
+             'duration', or write limit_factor = {} at the top",
+            (total / RECORDS_MAX).ceil()
+        ))
+    }
+
+    /// Returns how many records one client writes at most.
+    fn records_of(&self, scenario: &Scenario, client: i32) -> f64 {
+        let Some(traffic) = self.traffic() else { return 0.0 };
+        let by_rate = scenario.records_at_rates(client, traffic.rate_per_s);
+        traffic.records.map_or(by_rate, |most| by_rate.min(most as f64))
     }
 
     /// Returns how much the values that one client writes occupy on all replicas together, if they have a stated size.
     fn stored_bytes(&self, scenario: &Scenario, client: i32) -> f64 {
-        let Some(traffic) = self.traffic() else { return 0.0 };
         let topics = self.topics().filter_map(|name| scenario.topic(name));
         let replicas = topics.map(|topic| scenario.replicas(topic)).max().unwrap_or(0);
-        let by_rate = scenario.records_at_rates(client, traffic.rate_per_s);
-        let records = traffic.records.map_or(by_rate, |most| by_rate.min(most as f64));
-        records * f64::from(traffic.record_bytes.unwrap_or(0)) * f64::from(replicas)
+        self.records_of(scenario, client) * f64::from(self.record_bytes().unwrap_or(0)) * f64::from(replicas)
     }
 
     fn check_beside_service(&self, scenario: &Scenario) -> Result<(), InvalidValue> {

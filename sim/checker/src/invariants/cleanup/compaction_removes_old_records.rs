@@ -14,10 +14,12 @@
 //! complete, and only until a replica has read from this broker for a repair, or a clock has had a fault. The removal
 //! of markers is not checked.
 
-use crate::event::{HandlerEvent, Inspection};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee, Slack};
-use crate::time::whole_millis;
+use crate::{
+    event::{HandlerEvent, Inspection},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee, Slack},
+    time::whole_millis,
+};
 use collections::{SortedMap, SortedSet};
 use metadata::{config::topic_keys, record::Record as MetadataRecord};
 use protocol::{

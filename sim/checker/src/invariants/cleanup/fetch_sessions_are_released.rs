@@ -4,9 +4,11 @@
 //! A broker may evict a session at any time, so there is no lower bound. The expiry of an idle session takes ten
 //! minutes, which no run of the search lasts, and is not checked.
 
-use crate::event::{ClusterEvent, HandlerEvent, Inspection};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::ServedRequest;
+use crate::{
+    event::{ClusterEvent, HandlerEvent, Inspection},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::ServedRequest,
+};
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
 use protocol::{api::Plane, ids::BrokerId, messages::FetchRequest};

@@ -9,11 +9,12 @@
 //! lost records, or if a clock has had a fault.
 
 use super::retention_interval;
-use crate::event::Inspection;
-use crate::invariants::operations::config_span;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee};
-use crate::time::SimTime;
+use crate::{
+    event::Inspection,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict, operations::config_span},
+    ledger::{Entity, Guarantee},
+    time::SimTime,
+};
 use collections::SortedMap;
 use metadata::config::broker_keys;
 use protocol::ids::{BrokerId, ProducerId, TopicPartition};

@@ -6,9 +6,11 @@
 //! The check looks at the files, and starts again after a fault on the controller. It does not require the snapshots
 //! that the number of entries triggers.
 
-use crate::event::Inspection;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::time::SimTime;
+use crate::{
+    event::Inspection,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    time::SimTime,
+};
 use collections::SortedMap;
 use metadata::{config::broker_keys, event::ControllerEvent};
 use protocol::ids::BrokerId;

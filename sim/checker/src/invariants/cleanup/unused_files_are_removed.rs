@@ -17,11 +17,12 @@
 //! log are left out, and so is the copy for a repair while its replica is assigned.
 
 use super::retention_interval;
-use crate::event::{InspectedDirectory, Inspection, segment_base};
-use crate::invariants::operations::config_span;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee};
-use crate::time::SimTime;
+use crate::{
+    event::{InspectedDirectory, Inspection, segment_base},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict, operations::config_span},
+    ledger::{Entity, Guarantee},
+    time::SimTime,
+};
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use metadata::{

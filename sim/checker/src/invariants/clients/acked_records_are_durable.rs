@@ -10,9 +10,11 @@
 //! If the record's offset is unknown, any removal or loss in its partition excuses it. Nothing is checked if the drain
 //! does not finish.
 
-use crate::event::NamedPartition;
-use crate::invariants::{InHistory, Invariant, Ledger, RunEnd, Verdict};
-use crate::ledger::{Entity, Guarantee};
+use crate::{
+    event::NamedPartition,
+    invariants::{InHistory, Invariant, Ledger, RunEnd, Verdict},
+    ledger::{Entity, Guarantee},
+};
 use history::outcomes::OutcomeName;
 use protocol::ids::Offset;
 

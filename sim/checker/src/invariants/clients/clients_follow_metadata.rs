@@ -7,9 +7,11 @@
 //! The limit for such repetitions is ten seconds, plus an allowance for the scenario's timeouts. It starts again with
 //! any fault or metadata change, and does not run while any partition lacks a working leader.
 
-use crate::event::{ClusterEvent, Exchange, Impairment};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::time::SimTime;
+use crate::{
+    event::{ClusterEvent, Exchange, Impairment},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    time::SimTime,
+};
 use client::connection::RequestStage;
 use collections::SortedMap;
 use protocol::{

@@ -15,10 +15,12 @@ mod causes;
 mod fatal;
 mod table;
 
-use crate::event::{Entry, Exchange};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Exemption;
-use crate::time::SimTime;
+use crate::{
+    event::{Entry, Exchange},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Exemption,
+    time::SimTime,
+};
 use causes::ErrorResponse;
 use collections::SortedMap;
 use protocol::{

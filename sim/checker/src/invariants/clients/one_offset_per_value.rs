@@ -4,9 +4,11 @@
 //! A record may get a second offset if the faults destroyed it at one of the two, if its topic was deleted and created
 //! again, or if it was retried after `producer.id.expiration.ms`.
 
-use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    event::ClientEvent,
+    invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 
 /// Detects records from idempotent producers that clients see at two offsets.
 pub const INVARIANT: Invariant = Invariant {

@@ -5,9 +5,11 @@
 //! Records are compared by their *tag*, the unique id that the simulator's producers put into each. All records without
 //! a tag count as equal.
 
-use crate::event::{ClientEvent, NamedPartition, RecordTag, ShareAction, ShareClientEvent};
-use crate::invariants::{AnyEvent, Check, EventKind, Failure, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee};
+use crate::{
+    event::{ClientEvent, NamedPartition, RecordTag, ShareAction, ShareClientEvent},
+    invariants::{AnyEvent, Check, EventKind, Failure, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee},
+};
 use collections::SortedMap;
 use protocol::ids::Offset;
 

@@ -8,9 +8,11 @@
 //! Members of a group are not checked here: see `groups_skip_nothing`. On real processes the offsets of markers are
 //! unknown, so any gap is accepted in a topic that transactions write to.
 
-use crate::event::{ClientEvent, NamedPartition};
-use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Exemption, Guarantee, Visibility};
+use crate::{
+    event::{ClientEvent, NamedPartition},
+    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Exemption, Guarantee, Visibility},
+};
 use collections::SortedMap;
 use protocol::ids::Offset;
 

@@ -6,9 +6,11 @@
 //! their way, and without limit for a slow consumer. It does not count for the consumer that reads all partitions at
 //! the end of the run.
 
-use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::time::SimTime;
+use crate::{
+    event::ClientEvent,
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    time::SimTime,
+};
 use protocol::ids::Offset;
 
 /// Detects reads of uncommitted records.

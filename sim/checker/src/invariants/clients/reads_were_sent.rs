@@ -5,8 +5,10 @@
 //! tag is accepted in a topic that may have other writers. Topics are compared by name: `log_matches_topic_id` tells a
 //! recreated topic from its predecessor.
 
-use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::ClientEvent,
+    invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+};
 
 /// Detects consumed records that no producer sent to that partition.
 pub const INVARIANT: Invariant = Invariant {

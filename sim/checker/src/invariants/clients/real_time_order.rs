@@ -3,9 +3,11 @@
 //! Both must be acknowledged with `acks=all`, and the second must come from an idempotent producer. They are not
 //! compared if the faults destroyed one of them, or if the topic was recreated in between.
 
-use crate::event::{ClientEvent, NamedPartition, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee};
+use crate::{
+    event::{ClientEvent, NamedPartition, RecordTag},
+    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee},
+};
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicId};
 

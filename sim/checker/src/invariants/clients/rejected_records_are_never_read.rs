@@ -4,8 +4,10 @@
 //!
 //! A send with an unknown result, such as a timeout, may be read. The check looks at polls, and not at the logs.
 
-use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::ClientEvent,
+    invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+};
 
 /// Detects reads of records whose send failed definitively.
 pub const INVARIANT: Invariant = Invariant {

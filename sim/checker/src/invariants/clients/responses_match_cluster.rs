@@ -14,9 +14,11 @@
 
 mod lookups;
 
-use crate::event::{Entry, Exchange};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    event::{Entry, Exchange},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use protocol::api;
 
 /// Detects responses whose contents the ledger contradicts.

@@ -4,9 +4,11 @@
 //! The order is taken from the consumer that reads all partitions at the end of the run, so records that are removed
 //! before then are not checked. Nor is a retry that was appended after `producer.id.expiration.ms`.
 
-use crate::event::{ClientEvent, NamedPartition, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    event::{ClientEvent, NamedPartition, RecordTag},
+    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use collections::SortedMap;
 use protocol::ids::Offset;
 

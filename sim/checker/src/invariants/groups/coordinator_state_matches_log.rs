@@ -9,8 +9,10 @@
 //!
 //! The replay uses the coordinator's own code, so a record that this code always applies wrongly goes unnoticed.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{BatchContents, Exemption, Guarantee};
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{BatchContents, Exemption, Guarantee},
+};
 use broker_events::ReplicaEvent;
 use groups::shard::{GroupCoordinatorConfig, GroupShard, ReplayedState};
 use protocol::ids::{BrokerId, Offset, TopicPartition};

@@ -6,9 +6,11 @@
 //! The count may start again once the group or the member is deleted, or a static member has left. The writes of a
 //! coordinator that has been replaced are not checked.
 
-use crate::event::{MemberAction, MemberEvent};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    event::{MemberAction, MemberEvent},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::ReplicaEvent;
 use groups::{ids::MemberEpoch, record::Record};
 use protocol::ids::Offset;

@@ -8,8 +8,10 @@
 //! A group is excused if the faults destroyed its records, or once a write to its partition of `__consumer_offsets` has
 //! failed.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::{ClassicGroupValue, CurrentAssignmentValue, MemberState, MemberValue, Record, TopicPartitions};

@@ -20,10 +20,12 @@
 //! Offsets that are committed in transactions are left to `pipeline_is_exactly_once`. At the end, a topic counts only
 //! if the group was ever assigned one of its partitions, and the timeline keeps a member for it.
 
-use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict};
-use crate::ledger::{Entity, Exemption, Guarantee};
-use crate::time::SimTime;
+use crate::{
+    event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict},
+    ledger::{Entity, Exemption, Guarantee},
+    time::SimTime,
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::Record;

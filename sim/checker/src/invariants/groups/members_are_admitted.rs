@@ -5,8 +5,10 @@
 //! as terminated instead. So is a restarted process that finds its group full, because its predecessor still counts:
 //! `errors_are_justified` then requires that the group has had enough other members.
 
-use crate::event::{MemberAction, MemberEvent};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::{MemberAction, MemberEvent},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 
 /// Detects group members that a coordinator rejects without cause.
 pub const INVARIANT: Invariant = Invariant {

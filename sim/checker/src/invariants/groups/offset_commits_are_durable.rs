@@ -8,9 +8,11 @@
 //!
 //! A fetch may return no offset once the coordinator has deleted it, or its topic is deleted.
 
-use crate::event::{CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    event::{CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use collections::SortedMap;
 use groups::record::CommittedOffset;
 use protocol::ids::Offset;

@@ -10,9 +10,11 @@
 //! - A member committed its position in the earlier topic after the coordinator had learned of the new one.
 //!   OffsetCommit has no topic ids before version 10, so the coordinator cannot distinguish the two topics.
 
-use crate::event::{Exchange, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    event::{Exchange, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use collections::SortedMap;
 use groups::record::CommittedOffset;
 use protocol::{api, error_code::ErrorCode, ids::BrokerId};

@@ -4,9 +4,11 @@
 //! Two brokers may act as the coordinator at once, in different leader epochs. The replaced one need only have loaded
 //! its own log, since it cannot commit. Share coordinators are not checked here.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::{ReplicaEvent, TransactionEvent};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};

@@ -10,10 +10,12 @@
 //! consumer group admits again learns of it only from its next assignment.
 
 use super::readmissions::Readmissions;
-use crate::event::{ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Exemption, Guarantee};
-use crate::time::{SimTime, whole_millis};
+use crate::{
+    event::{ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Exemption, Guarantee},
+    time::{SimTime, whole_millis},
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::Record;

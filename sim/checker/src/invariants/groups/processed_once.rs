@@ -9,9 +9,11 @@
 //! positions. And a classic member that a consumer group admits again may continue behind what others have processed.
 
 use super::readmissions::Readmissions;
-use crate::event::{ClientEvent, MemberAction, MemberEvent, NamedPartition};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Exemption, Guarantee};
+use crate::{
+    event::{ClientEvent, MemberAction, MemberEvent, NamedPartition},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Exemption, Guarantee},
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::{CommittedOffset, Record};

@@ -4,8 +4,10 @@
 //! (`GroupMetadataManager.classicGroupJoinToConsumerGroup`). The client never learns that it has lost its partitions. It
 //! revokes those that its next assignment lacks, and keeps its positions in the others.
 
-use crate::event::{GroupMember, MemberAction, MemberEvent, PartitionName};
-use crate::invariants::AnyEvent;
+use crate::{
+    event::{GroupMember, MemberAction, MemberEvent, PartitionName},
+    invariants::AnyEvent,
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::{ids::MemberEpoch, record::Record};

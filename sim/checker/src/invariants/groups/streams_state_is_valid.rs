@@ -10,8 +10,10 @@
 //! `group_coordinator_matches_model` checks which tasks exist, and when a member may lose one. Exemption: after a
 //! failed write, the log may have a batch that the coordinator never reported.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Guarantee, LoggedStreamsGroup};
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Guarantee, LoggedStreamsGroup},
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use groups::{

@@ -13,10 +13,12 @@
 //! partition of `__consumer_offsets` could not commit. Share groups are not checked.
 
 use super::Schedule;
-use crate::event::Exchange;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{GroupSessions, Guarantee, MemberSession, UndisturbedTime};
-use crate::time::SimTime;
+use crate::{
+    event::Exchange,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{GroupSessions, Guarantee, MemberSession, UndisturbedTime},
+    time::SimTime,
+};
 use client::connection::RequestStage;
 use collections::SortedMap;
 use groups::{ids::MemberId, record::CurrentAssignmentValue};

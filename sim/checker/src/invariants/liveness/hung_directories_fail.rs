@@ -6,9 +6,11 @@
 //! ends. The check counts the broker's remaining directories, and does not ask which one has failed.
 
 use super::Schedule;
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::time::SimTime;
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    time::SimTime,
+};
 use collections::SortedMap;
 use metadata::config::broker_keys;
 use protocol::ids::BrokerId;

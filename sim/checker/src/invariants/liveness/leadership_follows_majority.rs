@@ -12,9 +12,11 @@
 //! while a controller is catching up. A leader that has lost its majority need not resign until it has a successor.
 
 use super::Schedule;
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::time::SimTime;
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    time::SimTime,
+};
 use collections::SortedMap;
 use metadata::config::broker_keys;
 use metadata::event::{ControllerEvent, ResignationReason};

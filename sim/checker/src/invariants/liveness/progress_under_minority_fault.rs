@@ -13,10 +13,12 @@
 //! With `lasting_faults`, the simulator also watches its other clients, and this invariant reports their stalls.
 
 use super::CHECK_INTERVAL;
-use crate::event::{ClientEvent, ClusterEvent, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{BACKOFF, CoreStatus};
-use crate::time::{SimTime, in_seconds};
+use crate::{
+    event::{ClientEvent, ClusterEvent, RecordTag},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{BACKOFF, CoreStatus},
+    time::{SimTime, in_seconds},
+};
 use collections::SortedMap;
 use protocol::{
     ids::{BrokerId, TopicPartition},

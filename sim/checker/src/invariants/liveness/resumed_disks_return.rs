@@ -7,9 +7,11 @@
 //! broker has no other fault and the controllers can commit. It starts again whenever any fault begins or ends.
 
 use super::Schedule;
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::time::SimTime;
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    time::SimTime,
+};
 use collections::SortedMap;
 use metadata::config::broker_keys;
 use protocol::ids::BrokerId;

@@ -9,9 +9,11 @@
 //! `replica.lag.time.max.ms` of five seconds plus a margin for delays. The second rule covers only four fifths of the
 //! timeout, because a clock may be fast, and counts from the first hang of the run.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::time::{SECOND, SimTime};
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    time::{SECOND, SimTime},
+};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use metadata::config::{BrokerKey, broker_keys};

@@ -11,9 +11,11 @@
 //! write. Each deadline has a few seconds of slack, and starts again after a fault on a node that it needs.
 
 use super::Schedule;
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Guarantee, Slack};
-use crate::time::SimTime;
+use crate::{
+    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Guarantee, Slack},
+    time::SimTime,
+};
 use collections::SortedMap;
 use metadata::image::Image;
 use protocol::ids::{BrokerId, CoordinatorEpoch, TopicPartition};

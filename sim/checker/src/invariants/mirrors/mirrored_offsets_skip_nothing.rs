@@ -3,9 +3,11 @@
 //!
 //! A consumer that has moved commits what it has read in the mirror. `moved_groups_stay_ahead` is about those commits.
 
-use crate::event::{MIRROR_PREFIX, MOVED_METADATA};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    event::{MIRROR_PREFIX, MOVED_METADATA},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::{OffsetsAction, ReplicaEvent};
 use collections::SortedMap;
 use groups::{

@@ -9,10 +9,12 @@
 //! `mirror-keeps-producer-id`, whose copier fails in an intact cluster.
 
 use super::retention::RetentionHistory;
-use crate::event::{MIRROR_PREFIX, MirrorClaim, MirrorEvent};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee};
-use crate::time::SimTime;
+use crate::{
+    event::{MIRROR_PREFIX, MirrorClaim, MirrorEvent},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee},
+    time::SimTime,
+};
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
 use protocol::{topic_name::OFFSETS_TOPIC, transaction::TRANSACTION_STATE_TOPIC};

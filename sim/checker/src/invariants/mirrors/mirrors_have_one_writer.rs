@@ -2,8 +2,10 @@
 //! would stand for two records.
 
 use super::MirrorWrite;
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};
 

@@ -16,9 +16,11 @@
 //! consumer, the copier may read the value from one replica and miss the tombstone on another.
 
 use super::{MirrorWrite, retention::RetentionHistory};
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Batch, Batches, Entity, Guarantee, Visibility, WrittenRecord};
-use crate::time::whole_millis;
+use crate::{
+    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Batch, Batches, Entity, Guarantee, Visibility, WrittenRecord},
+    time::whole_millis,
+};
 use collections::{SortedMap, SortedSet};
 use metadata::config::topic_keys;
 use protocol::ids::{Offset, ProducerId, Sequence, TopicPartition};

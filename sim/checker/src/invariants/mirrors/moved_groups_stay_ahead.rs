@@ -5,10 +5,12 @@
 //! that commit. It need not if a node has been disturbed since, because a coordinator that is cut off returns old offsets, or
 //! if the commit was lost or has expired.
 
-use crate::event::{MIRROR_PREFIX, MOVED_GROUP, MOVED_METADATA};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
-use crate::time::SimTime;
+use crate::{
+    event::{MIRROR_PREFIX, MOVED_GROUP, MOVED_METADATA},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+    time::SimTime,
+};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use groups::{ids::TopicName, record::Record};

@@ -20,8 +20,10 @@ mod tests;
 mod topics;
 
 use super::ReferenceModel;
-use crate::invariants::{EventKind, Invariant, Ledger, Verdict};
-use crate::ledger::ServedRequest;
+use crate::{
+    invariants::{EventKind, Invariant, Ledger, Verdict},
+    ledger::ServedRequest,
+};
 use metadata::image::{BrokerImage, Image};
 use protocol::{
     api::{self, ApiKey, Plane},

@@ -35,10 +35,12 @@ mod tests;
 mod timers;
 
 use super::ReferenceModel;
-use crate::event::{ClusterEvent, RequestId};
-use crate::invariants::{AnyEvent, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{BatchContents, Entity, Exemption, Guarantee, ServedRequest};
-use crate::time::SimTime;
+use crate::{
+    event::{ClusterEvent, RequestId},
+    invariants::{AnyEvent, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{BatchContents, Entity, Exemption, Guarantee, ServedRequest},
+    time::SimTime,
+};
 use answers::OwedAnswer;
 use broker_events::{DirectoryAction, GroupOperationEvent, OffsetsAction, ReplicaEvent};
 use classic::ClassicGroup;

@@ -21,9 +21,11 @@ mod coordinators;
 mod logs;
 
 use super::config_span;
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee, Replica};
-use crate::time::{SECOND, SimTime};
+use crate::{
+    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee, Replica},
+    time::{SECOND, SimTime},
+};
 use collections::SortedMap;
 use metadata::config::broker_keys;
 use metadata::image::PartitionImage;

@@ -13,10 +13,12 @@
 mod coordinators;
 
 use super::config_span;
-use crate::event::{ClientEvent, ClusterEvent, Exchange};
-use crate::invariants::{AnyEvent, Check, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Slack;
-use crate::time::SimTime;
+use crate::{
+    event::{ClientEvent, ClusterEvent, Exchange},
+    invariants::{AnyEvent, Check, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Slack,
+    time::SimTime,
+};
 use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
 use collections::{SortedMap, SortedSet};

@@ -9,10 +9,12 @@
 //! The time limit does not apply under a heavy load, or once any quota has been set. If the broker or the controllers
 //! had a fault during the request, any earlier state of the metadata may explain the response.
 
-use crate::event::{Entry, Exchange};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
-use crate::time::{SECOND, SimTime};
+use crate::{
+    event::{Entry, Exchange},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+    time::{SECOND, SimTime},
+};
 use client::connection::RequestStage;
 use metadata::{
     config::cordon,

@@ -6,8 +6,10 @@
 //! not counted if the batch or its topic has been deleted. With another `acks`, the batch need only be in the leader's
 //! log.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Guarantee, Replica};
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Guarantee, Replica},
+};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use protocol::{ids::BrokerId, wording::offset_range};

@@ -8,8 +8,10 @@
 //! A member is left out if it has restarted since its last fetch, or follows a later leader. An ISR that shrinks to one
 //! machine has unsynced records for a moment, and `background_work_is_done` has the deadline of their sync.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use metadata::record::{LeaderRecoveryState, Record};

@@ -13,9 +13,11 @@
 //! or no longer assigned. A former replica may also delete its log before an election has shown that the new ones lost
 //! their data.
 
-use crate::event::{ClusterEvent, DiskChange};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Batch, Exemption};
+use crate::{
+    event::{ClusterEvent, DiskChange},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Batch, Exemption},
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::record::{LeaderRecoveryState, Record};

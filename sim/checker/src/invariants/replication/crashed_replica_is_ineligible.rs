@@ -6,10 +6,12 @@
 //! It may still win an election that is declared unclean. A crash does not count if the process had not yet registered
 //! or opened a log, or was already closing its logs.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
-use crate::time::SimTime;
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+    time::SimTime,
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::record::{LeaderRecoveryState, Record};

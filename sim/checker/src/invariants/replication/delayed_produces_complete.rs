@@ -8,10 +8,12 @@
 //! The leader must also acknowledge a waiting batch in the step in which its high watermark passes that batch. The same
 //! holds for the waits of coordinators.
 
-use crate::event::{ClusterEvent, Impairment};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Slack;
-use crate::time::SimTime;
+use crate::{
+    event::{ClusterEvent, Impairment},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Slack,
+    time::SimTime,
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, Offset, TopicPartition};

@@ -2,8 +2,10 @@
 //! restarts. The partition epoch increases by one with each change, the leader epoch increases with each new leader,
 //! and a leader epoch has one leader (Kafka's `PartitionChangeBuilder`).
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use metadata::record::Record;

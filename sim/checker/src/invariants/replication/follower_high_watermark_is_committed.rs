@@ -4,8 +4,10 @@
 //! One unclean election can lose committed batches, and the next bring them back. A follower that slept through both
 //! rightly still has them below its high watermark, even before the new leader has committed them again.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::ReplicaEvent;
 use protocol::ids::{Offset, TopicPartition};
 

@@ -9,8 +9,10 @@
 //!
 //! Two copies of a batch may differ in their leader epoch if a fault has changed one before it was synced.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Batch, Exemption, Guarantee};
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Batch, Exemption, Guarantee},
+};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};

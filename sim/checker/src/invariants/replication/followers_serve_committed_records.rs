@@ -6,8 +6,10 @@
 //! After a loss, a follower may serve the lost records until it learns of the loss, like a deposed leader. The leader
 //! epoch of an unclean election is such a notice.
 
-use crate::invariants::{AnyEvent, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee};
+use crate::{
+    invariants::{AnyEvent, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee},
+};
 use broker_events::ReplicaEvent;
 use protocol::wording::offset_range;
 

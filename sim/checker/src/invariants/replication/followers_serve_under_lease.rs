@@ -7,9 +7,9 @@
 //! allows twice that. Records that a later leader commits do not count, so a follower that stays in an old leader epoch
 //! has no deadline for them.
 
-use crate::ledger::{Entity, Guarantee};
 use crate::{
     invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee},
     time::{SimTime, in_seconds},
 };
 use broker_events::ReplicaEvent;

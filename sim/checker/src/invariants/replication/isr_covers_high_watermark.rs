@@ -6,8 +6,10 @@
 //! offline. Records that were deleted or compacted away may be missing. If more replicas have failed than the partition
 //! can spare, the check waits until a new leader has started, and then requires only the records that survive.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee};
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee},
+};
 use broker_events::ReplicaEvent;
 use metadata::record::Record;
 use protocol::ids::{BrokerId, TopicPartition};

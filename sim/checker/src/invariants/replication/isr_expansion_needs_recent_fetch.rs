@@ -4,10 +4,12 @@
 //!
 //! `isr_covers_high_watermark` checks that the follower has the committed records.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Slack;
-use crate::time::{SimTime, in_seconds};
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Slack,
+    time::{SimTime, in_seconds},
+};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, TopicPartition};

@@ -5,8 +5,10 @@
 //! A leader whose epoch has ended is exempt from this. But no leader may advance the high watermark with an ISR below
 //! its `min.insync.replicas`.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::ReplicaEvent;
 
 /// Compares a leader's maximal ISR with the controller's ISR and ELR whenever the high watermark advances.

@@ -2,8 +2,10 @@
 //! whether loaded from a snapshot or built from records, equals a replay of the preceding records. After a quorum
 //! restore a broker may have an image of the lost history, but never a mix of the two histories.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use metadata::event::ControllerEvent;

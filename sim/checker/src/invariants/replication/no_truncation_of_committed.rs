@@ -9,8 +9,10 @@
 //!   the batch and fetches it again.
 //! - Another copy of the batch was corrupted before it was synced, so that a leader may not know its leader epoch.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Exemption, Guarantee};
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Exemption, Guarantee},
+};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};

@@ -1,8 +1,10 @@
 //! Pure. A broker gets a *broker epoch* when it registers with the controller. No two processes get the same one, and a
 //! broker that restarts gets a larger one than it had (KIP-631, KIP-903).
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use protocol::ids::{BrokerEpoch, BrokerId};

@@ -4,8 +4,10 @@
 //! compacted away may be missing. The comparison ends at the first batch that a fault has corrupted, once the replica
 //! has read it back altered or failed to read it.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::ReplicaEvent;
 
 /// Compares a replica's log with the committed log on every high watermark update.

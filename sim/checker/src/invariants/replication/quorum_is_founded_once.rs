@@ -2,8 +2,10 @@
 //! operator can found a second one with `format --standalone`, and no broker of the first may then appear in it.
 //! `metadata_prefixes_agree` checks the other direction: that no node applies a record of the second.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 use metadata::event::ControllerEvent;
 
 /// Detects a second founding, and two quorums that mix.

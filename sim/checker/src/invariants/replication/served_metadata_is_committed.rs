@@ -4,8 +4,10 @@
 //! A controller in turn applies a Raft entry only after a majority of the voters has synced it. A leader counts by the
 //! latest voters in its log, committed or not, so those of any later entry will do as well (KIP-853).
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::ReplicaEvent;
 use metadata::event::{ControllerEvent, RaftEntryId};
 use protocol::ids::{BrokerId, MetadataOffset};

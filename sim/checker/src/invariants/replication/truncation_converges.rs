@@ -4,8 +4,10 @@
 //!
 //! The count starts again when the broker restarts. A reset of the log to the leader's log start offset is not a round.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};

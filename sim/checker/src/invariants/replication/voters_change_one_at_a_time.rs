@@ -2,8 +2,10 @@
 //! change adds or removes at most one. A controller with another directory id is another voter, so it cannot take the
 //! place of the old one in a single step: the two majorities might then share no copy of the log.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 use collections::{SortedMap, SortedSet};
 use metadata::event::ControllerEvent;
 use protocol::ids::{BrokerId, DirectoryId};

@@ -10,8 +10,10 @@
 //! Only the requests of the `tenant` workload are checked. A request may succeed if its user had the permission at any
 //! moment while it was under way.
 
-use crate::event::{TenantEvent, TenantReply};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::{TenantEvent, TenantReply},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 use broker_events::ReplicaEvent;
 use collections::SortedSet;
 use groups::record::Record as GroupRecord;

@@ -7,8 +7,10 @@
 //!
 //! Source: `LogValidator`, `ProduceRequest.validateRecords`, `KafkaApis.handleProduceRequest` (`Topic.isInternal`).
 
-use crate::event::{ClientEvent, RawReply, RawRequest};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::{ClientEvent, RawReply, RawRequest},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 use protocol::error_code::ErrorCode;
 
 /// Checks the broker's responses to the raw protocol client.

@@ -7,8 +7,10 @@
 //! Only the requests of the `tenant` workload are checked. A request may be denied if its user lacked the permission at
 //! any moment while it was under way.
 
-use crate::event::{TenantEvent, TenantReply};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::{TenantEvent, TenantReply},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 
 /// Compares each denial that a tenant gets with the reference model.
 pub const INVARIANT: Invariant = Invariant {

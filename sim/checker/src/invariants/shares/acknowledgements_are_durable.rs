@@ -6,9 +6,11 @@
 //! record.
 
 use super::{LeaderCheck, LeaderStep};
-use crate::event::{AcknowledgeReply, ShareAction, ShareClientEvent};
-use crate::invariants::{AnyEvent, Invariant, Ledger, Verdict};
-use crate::ledger::each_offset;
+use crate::{
+    event::{AcknowledgeReply, ShareAction, ShareClientEvent},
+    invariants::{AnyEvent, Invariant, Ledger, Verdict},
+    ledger::each_offset,
+};
 use broker_events::{ChangeCause, DeliveryAction};
 use collections::SortedMap;
 use protocol::{

@@ -8,9 +8,11 @@
 //! - that topic has lost or removed any record, or one of the two topics was deleted;
 //! - the record was finished after the final read had begun, or that read did not complete.
 
-use crate::event::{ClientEvent, RecordTag, ShareAction, ShareClientEvent};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict};
-use crate::ledger::{Entity, Guarantee, each_offset};
+use crate::{
+    event::{ClientEvent, RecordTag, ShareAction, ShareClientEvent},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict},
+    ledger::{Entity, Guarantee, each_offset},
+};
 use broker_events::{ChangeCause, DeliveryAction, ShareEvent};
 use collections::SortedMap;
 use metadata::config::{

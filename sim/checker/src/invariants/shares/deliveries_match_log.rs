@@ -4,9 +4,11 @@
 //! The limit is the highest high watermark that the partition has had when the record arrives. The other two rules do
 //! not apply if the faults destroyed this record or a later one, which may have been its marker.
 
-use crate::event::{ShareAction, ShareClientEvent, ShareDelivery};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Guarantee, Visibility};
+use crate::{
+    event::{ShareAction, ShareClientEvent, ShareDelivery},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Guarantee, Visibility},
+};
 
 pub const INVARIANT: Invariant = Invariant {
     name: "deliveries_match_log",

@@ -6,8 +6,10 @@
 //! Deleted topics are left out. The replay uses the coordinator's own code, so a record that this code always applies
 //! wrongly goes unnoticed.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Batch, Exemption, Guarantee};
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Batch, Exemption, Guarantee},
+};
 use broker_events::ShareEvent;
 use collections::SortedMap;
 use protocol::ids::{LeaderEpoch, Offset, TopicPartition};

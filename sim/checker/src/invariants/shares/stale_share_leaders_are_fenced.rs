@@ -5,8 +5,10 @@
 //! A write that began before that load may still succeed.
 
 use super::{LeaderCheck, LeaderStep};
-use crate::invariants::{AnyEvent, Invariant, Ledger, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    invariants::{AnyEvent, Invariant, Ledger, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::{DeliveryAction, ShareEvent};
 use collections::SortedMap;
 use protocol::{

@@ -18,10 +18,12 @@
 //! latest record. A tombstone's age counts from when it was sent, and it may go early by as much as the clocks are
 //! wrong.
 
-use crate::event::{ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, RunEnd, Verdict};
-use crate::ledger::{Entity, Exemption, Guarantee, Visibility};
-use crate::time::{SimTime, whole_millis};
+use crate::{
+    event::{ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag},
+    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, RunEnd, Verdict},
+    ledger::{Entity, Exemption, Guarantee, Visibility},
+    time::{SimTime, whole_millis},
+};
 use collections::{SortedMap, SortedSet};
 use metadata::config::topic_keys;
 use metadata::record::Record;

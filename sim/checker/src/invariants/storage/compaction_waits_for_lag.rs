@@ -4,9 +4,11 @@
 //! As in Kafka, this does not hold for the part of a log that was compacted before the lag was raised. A fault of
 //! any clock excuses it.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
-use crate::time::whole_millis;
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+    time::whole_millis,
+};
 use collections::SortedMap;
 use metadata::config::topic_keys;
 use protocol::ids::{BrokerId, Offset, TopicPartition};

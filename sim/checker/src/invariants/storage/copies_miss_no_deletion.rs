@@ -9,9 +9,11 @@
 //! A batch that compaction changed before it was copied is not checked: the events do not list its records. Nor are the
 //! tombstones of a recreated topic, or of a key that has had an unacknowledged send or one without idempotence.
 
-use crate::event::{ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordKey, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    event::{ClientEvent, ClusterEvent, DiskChange, PartitionName, RecordKey, RecordTag},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{BrokerId, Offset, TopicPartition};

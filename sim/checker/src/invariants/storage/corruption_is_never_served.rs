@@ -7,8 +7,10 @@
 //!
 //! The check relies on the receiver: it fails when a consumer or a follower reports a corrupt batch.
 
-use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::ClientEvent,
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 use broker_events::ReplicaEvent;
 
 /// Detects corrupt batches that reach a consumer or a follower.

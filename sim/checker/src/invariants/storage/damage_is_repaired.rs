@@ -9,10 +9,12 @@
 //! It has no deadline if the scenario sets `replica.alter.log.dirs.io.max.bytes.per.second`. A broker that restarts has
 //! to notice the damage again. The second rule does not apply once the controllers were restored from a backup.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee};
-use crate::time::SimTime;
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee},
+    time::SimTime,
+};
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;

@@ -18,10 +18,12 @@
 //! records covers any deletion in the next 40 seconds. `share_state_matches_log` checks what may be deleted from
 //! `__share_group_state`. A record that any replica has compacted away does not count toward the age of its segment.
 
-use crate::event::{ClientEvent, ClusterEvent, RecordTag};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Exemption;
-use crate::time::{SimTime, whole_millis};
+use crate::{
+    event::{ClientEvent, ClusterEvent, RecordTag},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Exemption,
+    time::{SimTime, whole_millis},
+};
 use broker_events::{ReplicaEvent, TierEvent};
 use collections::SortedMap;
 use metadata::config::{ConfigValue, TopicKey, topic_keys};

@@ -5,8 +5,10 @@
 //! Replicas use this cache to find where their logs diverge. An entry may be missing or start elsewhere if compaction
 //! has removed the batches that would show it. Entries that start in a damaged range are ignored.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Batch, CompactionHistory, Replica};
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Batch, CompactionHistory, Replica},
+};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use storage::event::LogEvent;

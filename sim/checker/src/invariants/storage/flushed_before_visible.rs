@@ -5,9 +5,11 @@
 //! check runs when a poll returns, so a sync that completes while the response travels passes. It skips a partition
 //! without a leader, and records that the faults destroyed.
 
-use crate::event::ClientEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    event::ClientEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::config::topic_keys;

@@ -18,8 +18,10 @@ use super::log_files::{
     StoredBatch, has_corrupted, is_segment_corrupted, is_segment_file, name_of, parse_name, stored_batches,
     with_extension,
 };
-use crate::event::{DirectoryImage, Inspection};
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::{DirectoryImage, Inspection},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 use bytes::Buf;
 use collections::SortedMap;
 use protocol::{

@@ -8,10 +8,12 @@
 //! A stall means five seconds. A move is late after 15 seconds without any fault in the cluster, plus an allowance for
 //! the scenario's timeouts. The move of a corrupt log may take longer.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Exemption;
-use crate::time::SimTime;
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Exemption,
+    time::SimTime,
+};
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::SortedMap;
 use metadata::config::{BrokerKey, broker_keys};

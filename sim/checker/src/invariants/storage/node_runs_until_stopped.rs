@@ -8,8 +8,10 @@
 //!
 //! The simulator decides whether an exit has such a reason, and this file reports the result.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 use protocol::ids::BrokerId;
 
 /// Detects unjustified process exits.

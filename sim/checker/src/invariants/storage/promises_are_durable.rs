@@ -16,8 +16,10 @@ mod raft;
 #[cfg(test)]
 mod tests;
 
-use crate::event::{DirectoryImage, FileImage, Inspection, Promise};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::{
+    event::{DirectoryImage, FileImage, Inspection, Promise},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use storage::{Checkpoint, EpochEntry, checkpoint, directory, event::LogEvent};

@@ -12,9 +12,11 @@
 //!
 //! `truncated_data_is_quarantined` checks the converse: that a broker quarantines records when it must.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Batch;
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Batch,
+};
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::SortedSet;
 use metadata::record::{LeaderRecoveryState, Record};

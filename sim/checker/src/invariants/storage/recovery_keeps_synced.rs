@@ -9,9 +9,11 @@
 //! Corruption that reaches the stored recovery point, or lies above it, looks like a torn write. Recovery may then cut
 //! the log there, even if later records were synced.
 
-use crate::event::{ClusterEvent, DiskChange};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Batch, Node};
+use crate::{
+    event::{ClusterEvent, DiskChange},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Batch, Node},
+};
 use collections::SortedSet;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use storage::event::LogEvent;

@@ -5,8 +5,10 @@
 //! Batches that are corrupt, deleted or compacted away need not be saved. When a whole log is deleted, an intact copy
 //! on another member of the ISR is enough. Nothing is checked while the partition has no leader.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Batch;
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Batch,
+};
 use broker_events::ReplicaEvent;
 use collections::{SortedMap, SortedSet};
 use metadata::record::LeaderRecoveryState;

@@ -5,9 +5,11 @@
 //! Recovery must scan every batch between the last sync and the end of the log that it opens. Ranges that it reports as
 //! damaged, and gaps from compaction, count as scanned.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Node;
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Node,
+};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, Offset, TopicPartition};
 use storage::event::LogEvent;

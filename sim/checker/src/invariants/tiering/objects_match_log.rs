@@ -4,8 +4,10 @@
 //! An unclean election may lose the marker of a transaction that is copied. A log that
 //! was corrupt is not compared, because the ledger may have its flipped bits.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee, Replica, Visibility};
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee, Replica, Visibility},
+};
 use broker_events::TierEvent;
 use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, TopicPartition};

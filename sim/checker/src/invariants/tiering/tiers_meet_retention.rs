@@ -6,9 +6,11 @@
 //!
 //! `background_work_is_done` checks that the followers adopt the local start offset.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Guarantee, ServedLog};
-use crate::time::{SECOND, SimTime, whole_millis};
+use crate::{
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Guarantee, ServedLog},
+    time::{SECOND, SimTime, whole_millis},
+};
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
 use metadata::config::{TopicKey, broker_keys, topic_keys};

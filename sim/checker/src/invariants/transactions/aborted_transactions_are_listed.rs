@@ -8,8 +8,10 @@
 //! If an unclean election loses a marker, the transaction ends a second time, perhaps with another result. An object in
 //! tiered storage keeps the first result, so a read of it is not judged for that transaction.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Batch, CommittedLog, Entity, Guarantee};
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Batch, CommittedLog, Entity, Guarantee},
+};
 use broker_events::ReplicaEvent;
 use protocol::{
     ids::{Offset, ProducerId, TopicPartition},

@@ -5,12 +5,14 @@
 //! The time counts from the commit of the marker, and may be short by as much as the clocks are wrong. A record counts
 //! as removed once any replica has removed it.
 
-use crate::invariants::{
-    AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict,
-    storage::compaction_keeps_latest_value::delete_retention_ms,
+use crate::{
+    invariants::{
+        AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict,
+        storage::compaction_keeps_latest_value::delete_retention_ms,
+    },
+    ledger::{Exemption, Guarantee},
+    time::{SimTime, whole_millis},
 };
-use crate::ledger::{Exemption, Guarantee};
-use crate::time::{SimTime, whole_millis};
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
 use storage::event::LogEvent;

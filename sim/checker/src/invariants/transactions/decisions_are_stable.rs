@@ -5,8 +5,10 @@
 //!
 //! `transaction_coordinator_matches_model` checks that the coordinator never revises a decision.
 
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::Guarantee;
+use crate::{
+    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::Guarantee,
+};
 use collections::SortedSet;
 use protocol::transaction::{ProducerIdAndEpoch, TransactionResult};
 use protocol::{api::Plane, ids::ProducerEpoch, messages::WriteTxnMarkersRequest};

@@ -5,8 +5,10 @@
 //! because a leader that has forgotten it verifies the epoch with the coordinator, unless that has lost the later epoch
 //! too. A repeated marker that ends nothing may have any epoch.
 
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee};
+use crate::{
+    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee},
+};
 use collections::SortedMap;
 use metadata::config::broker_keys;
 use protocol::ids::{ProducerEpoch, ProducerId, TopicPartition};

@@ -5,9 +5,11 @@
 //! (KAFKA-17754). A late marker is no excuse in either protocol, because leaders drop a marker that they have already
 //! written.
 
-use crate::event::{ClientEvent, TransactionName};
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Exemption, Guarantee};
+use crate::{
+    event::{ClientEvent, TransactionName},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Exemption, Guarantee},
+};
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition};
 

@@ -5,8 +5,10 @@
 //! The check compares committed logs. A leader appends only after the coordinator has committed the partition, and a
 //! coordinator completes a transaction only after all its markers are committed. Deleted topics are exempt.
 
-use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Guarantee, is_in_progress};
+use crate::{
+    invariants::{EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Guarantee, is_in_progress},
+};
 use protocol::{ids::TopicPartition, transaction::ProducerIdAndEpoch};
 use storage::event::BatchKind;
 use transactions::metadata::TransactionState;

@@ -8,8 +8,10 @@
 //! offsets, the exemption is broad: one such request excuses every later stale offset in that producer epoch, and all
 //! input that its transactions process twice or not at all.
 
-use crate::invariants::{InHistory, Invariant};
-use crate::ledger::Exemption;
+use crate::{
+    invariants::{InHistory, Invariant},
+    ledger::Exemption,
+};
 use history::transactions::AnomalyKind;
 
 /// Detects input records that a pipeline processes twice or never.

@@ -5,8 +5,10 @@
 //! Each partition is counted by itself, and those of coordinators are left out. The check runs only if the scenario
 //! sets the limit and no producer can have expired: `producer.id.expiration.ms` is not set, and no clock has jumped.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Entity, Guarantee};
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Entity, Guarantee},
+};
 use collections::SortedSet;
 use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::{BrokerKey, broker_keys};

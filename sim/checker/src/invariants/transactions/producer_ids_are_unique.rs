@@ -7,8 +7,10 @@
 //! The check sees only the ids in committed batches and in `__transaction_state`, and not the responses to
 //! InitProducerId.
 
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Guarantee, TransactionTransition};
+use crate::{
+    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Guarantee, TransactionTransition},
+};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::{ProducerEpoch, ProducerId};
 use storage::event::BatchKind;

@@ -8,8 +8,10 @@
 //! absent if its last record was compacted away in favour of a record that is lost. The nearest mutant is
 //! `transactions-dropped-on-load`.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
-use crate::ledger::{Exemption, Guarantee};
+use crate::{
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    ledger::{Exemption, Guarantee},
+};
 use broker_events::TransactionEvent;
 use collections::SortedMap;
 use protocol::ids::Offset;

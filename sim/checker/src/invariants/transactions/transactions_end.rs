@@ -7,10 +7,12 @@
 //! is skipped for all partitions after a loss that can break transactions, or if the final read of the partitions did
 //! not finish.
 
-use crate::event::ClusterEvent;
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict};
-use crate::ledger::{Entity, Exemption, Guarantee, Slack, is_in_progress};
-use crate::time::SimTime;
+use crate::{
+    event::ClusterEvent,
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict},
+    ledger::{Entity, Exemption, Guarantee, Slack, is_in_progress},
+    time::SimTime,
+};
 use collections::SortedMap;
 use protocol::ids::TopicPartition;
 use std::time::Duration;

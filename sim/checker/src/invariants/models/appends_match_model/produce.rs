@@ -24,13 +24,13 @@ use super::{
     verifications::{FINAL_ERRORS, Refusals},
     wall_clock,
 };
-use crate::time::SimTime;
 use crate::{
     invariants::{
         Ledger, Verdict,
         models::replica_errors::{UNAVAILABLE, must_be_available},
     },
     ledger::{Batch, ServedLog, ServedRequest},
+    time::SimTime,
 };
 use bytes::Bytes;
 use collections::SortedSet;

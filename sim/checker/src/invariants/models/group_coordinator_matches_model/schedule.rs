@@ -12,9 +12,9 @@ use super::{
     operation::{GroupOperation, OperationCause},
     settings::Settings,
 };
-use crate::invariants::{Failure, Verdict};
 use crate::{
     event::RequestId,
+    invariants::{Failure, Verdict},
     ledger::{Exemption, Ledger, ServedRequest},
     time::SimTime,
 };

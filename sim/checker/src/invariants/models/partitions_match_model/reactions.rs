@@ -18,8 +18,10 @@
 //! of service or sets a config, and in the same batch.
 
 use super::transition::{Election, PartitionView, describe, difference, is_same};
-use crate::invariants::Verdict;
-use crate::{invariants::Ledger, ledger::ServedRequest};
+use crate::{
+    invariants::{Ledger, Verdict},
+    ledger::ServedRequest,
+};
 use collections::{SortedMap, SortedSet};
 use metadata::{
     config::{RecoveryStrategy, broker_keys},

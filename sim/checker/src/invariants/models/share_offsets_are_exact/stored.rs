@@ -12,8 +12,8 @@
 //! `share_state_matches_log` checks the state with which a coordinator starts.
 
 use super::{group::StateChange, start::StartLookup};
-use crate::invariants::Verdict;
 use crate::{
+    invariants::Verdict,
     ledger::{Ledger, each_offset},
     time::SimTime,
 };

@@ -3,9 +3,11 @@
 //! `__share_group_state` that a snapshot has replaced. They must also end the delay of the assignment of a streams group.
 
 use super::{DueWork, config_span};
-use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
-use crate::ledger::{Entity, Guarantee, ServedRequest, is_in_progress};
-use crate::time::SimTime;
+use crate::{
+    invariants::{AnyEvent, Ledger, ObservedEvent},
+    ledger::{Entity, Guarantee, ServedRequest, is_in_progress},
+    time::SimTime,
+};
 use broker_events::ShareEvent;
 use collections::{SortedMap, SortedSet};
 use groups::record::{CommittedOffset, Record, ShareRecord};

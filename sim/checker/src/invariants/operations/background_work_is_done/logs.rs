@@ -2,10 +2,12 @@
 //! `segment.bytes` and `segment.ms`. Compaction uses the sizes that an inspection has found.
 
 use super::{DueWork, config_span, reconnection_time};
-use crate::event::{ClusterEvent, Inspection};
-use crate::invariants::{AnyEvent, Ledger, ObservedEvent};
-use crate::ledger::{Entity, Guarantee, Replica};
-use crate::time::{SECOND, SimTime};
+use crate::{
+    event::{ClusterEvent, Inspection},
+    invariants::{AnyEvent, Ledger, ObservedEvent},
+    ledger::{Entity, Guarantee, Replica},
+    time::{SECOND, SimTime},
+};
 use broker_events::{DirectoryAction, ReplicaEvent};
 use collections::{SortedMap, SortedSet};
 use metadata::{

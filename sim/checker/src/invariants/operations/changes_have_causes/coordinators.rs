@@ -4,10 +4,12 @@
 //! - release a partition that its member still reports as owned.
 
 use super::config_span;
-use crate::event::Exchange;
-use crate::invariants::{AnyEvent, Failure, Ledger, ObservedEvent};
-use crate::ledger::{Entity, Guarantee};
-use crate::time::SimTime;
+use crate::{
+    event::Exchange,
+    invariants::{AnyEvent, Failure, Ledger, ObservedEvent},
+    ledger::{Entity, Guarantee},
+    time::SimTime,
+};
 use broker_events::ReplicaEvent;
 use client::connection::RequestStage;
 use collections::SortedMap;
