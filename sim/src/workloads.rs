@@ -9,7 +9,7 @@ use crate::{
 };
 use client::{
     PartitionName,
-    admin::{Admin, NewTopic},
+    admin::Admin,
     cluster::{Cluster, ClusterOptions},
     consumer::{ConsumerOptions, GroupOptions, IsolationLevel, OffsetResetStrategy},
 };
@@ -78,7 +78,6 @@ pub(crate) use transactions::PIPELINE_STOP_TIMEOUT;
 
 pub use login::login;
 pub use one_off::{drain, drain_with, operate, probe_brokers, repeat};
-pub(crate) use setup::create as create_topic;
 pub use setup::{SetupError, create_topics, prepare};
 
 const TICK: Duration = Duration::from_millis(100);

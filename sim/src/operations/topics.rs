@@ -4,10 +4,12 @@
 //! cluster has decided.
 
 use super::{RETRY_BACKOFF, first_error};
-use crate::workloads;
-use client::admin::Admin;
+use client::admin::{Admin, NewTopic};
 use history::event::{TopicAction, TopicEvent};
-use protocol::{error_code::ErrorCode, ids::TopicId};
+use protocol::{
+    error_code::ErrorCode,
+    ids::{BrokerId, PartitionIndex, TopicId},
+};
 use runtime::{observe, time};
 use scenario::TopicSpec;
 use std::time::Duration;
@@ -50,7 +52,7 @@ pub(super) async fn create(admin: &Admin, topic: &TopicSpec) -> Result<(), Strin
     let is_free = || async { is_missing(admin, &topic.name).await.then_some(()) };
     repeat(TURN_TIMEOUT, "the topic still exists, or no broker responds", is_free).await?;
     observe::emit(|| TopicEvent { topic: topic.name.as_str().into(), action: TopicAction::CreateInvoked });
-    let created = time::timeout(DECISION_TIMEOUT, workloads::create_topic(admin, topic)).await;
+    let created = time::timeout(DECISION_TIMEOUT, create_once_up(admin, topic)).await;
     created.map_err(|_| "the cluster had no controller, or too few brokers for the replicas".to_owned())?
 }
 
@@ -72,4 +74,29 @@ pub(super) async fn delete(admin: &Admin, name: &str) -> Result<(), String> {
     repeat(DECISION_TIMEOUT, "it got no response", attempt).await??;
     observe::emit(|| TopicEvent { topic: name.into(), action: TopicAction::Deleted(topic_id) });
     Ok(())
+}
+
+/// Creates a topic whose `replicas` is set, retrying until the cluster is up.
+pub(crate) async fn create_once_up(admin: &Admin, topic: &TopicSpec) -> Result<(), String> {
+    let replicas = topic.replicas.expect("the replication factor was resolved");
+    let mut wanted = NewTopic { configs: topic.configs(), ..NewTopic::new(&topic.name, topic.partitions, replicas) };
+    for (index, brokers) in (0..).zip(&topic.assignment) {
+        wanted.assignments.insert(PartitionIndex(index), brokers.iter().copied().map(BrokerId).collect());
+    }
+    if !wanted.assignments.is_empty() {
+        wanted.partitions = None;
+        wanted.replication_factor = None;
+    }
+
+    loop {
+        let mut outcomes = admin.create_topics(std::slice::from_ref(&wanted), false).await.unwrap_or_default();
+        match outcomes.pop_first().map(|(_, outcome)| outcome.map_err(|error| (error.code(), error))) {
+            // An earlier attempt may have created the topic although its response was lost.
+            Some(Ok(_) | Err((Some(ErrorCode::TopicAlreadyExists), _))) => return Ok(()),
+            Some(Err((Some(ErrorCode::InvalidConfig | ErrorCode::InvalidTopicException), error))) => {
+                return Err(format!("the cluster rejects the topic {}: {error}", topic.name));
+            }
+            _ => time::sleep(Duration::from_millis(200)).await,
+        }
+    }
 }

@@ -175,7 +175,8 @@ impl History {
         };
         let keyed = Vec::from_iter(group.iter().map(|poll| (key_of(poll.tag), poll.tag)));
         let is_overtaken = |at: &usize| {
-            let (earlier, (key, tag)) = (&keyed[..*at], keyed[*at]);
+            let earlier = &keyed[..*at];
+            let (key, tag) = keyed[*at];
             !earlier.contains(&(key, tag)) && earlier.iter().any(|other| other.0 == key && other.1 > tag)
         };
         (0..keyed.len()).filter(is_overtaken).count()

@@ -27,7 +27,11 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &Internal
     let topic = &spec.topic;
     let stopping = &spec.signals.stopping;
     let admin = Admin::new(cluster.clone(), ADMIN_TIMEOUT);
-    let create = async || setup::create(&admin, topic).await.expect("the cluster has accepted this topic before");
+    let create = async || {
+        crate::operations::topics::create_once_up(&admin, topic)
+            .await
+            .expect("the cluster has accepted this topic before")
+    };
     let pause = Duration::from_nanos(1_000_000_000 / u64::from(workload.rate_per_s.max(1)));
     let names = [topic.name.clone()];
     let mut deletion_may_arrive = false;

@@ -1,7 +1,7 @@
 //! Creates a scenario's topics, ACLs and share groups before its clients start.
 
 use super::*;
-use crate::{clock, time::SimTime};
+use crate::{clock, operations::topics, time::SimTime};
 use client::admin::ConfigResource;
 use protocol::ids::Offset;
 
@@ -49,31 +49,6 @@ fn is_ready(world: &SimCluster, scenario: &Scenario) -> bool {
     world.nodes().into_iter().all(has_acls) && scenario.initial_topics().all(is_healthy)
 }
 
-/// Creates a topic whose `replicas` is set, retrying until the cluster is up.
-pub(crate) async fn create(admin: &Admin, topic: &TopicSpec) -> Result<(), String> {
-    let replicas = topic.replicas.expect("the replication factor was resolved");
-    let mut wanted = NewTopic { configs: topic.configs(), ..NewTopic::new(&topic.name, topic.partitions, replicas) };
-    for (index, brokers) in (0..).zip(&topic.assignment) {
-        wanted.assignments.insert(PartitionIndex(index), brokers.iter().copied().map(BrokerId).collect());
-    }
-    if !wanted.assignments.is_empty() {
-        wanted.partitions = None;
-        wanted.replication_factor = None;
-    }
-
-    loop {
-        let mut outcomes = admin.create_topics(std::slice::from_ref(&wanted), false).await.unwrap_or_default();
-        match outcomes.pop_first().map(|(_, outcome)| outcome.map_err(|error| (error.code(), error))) {
-            // An earlier attempt may have created the topic although its response was lost.
-            Some(Ok(_) | Err((Some(ErrorCode::TopicAlreadyExists), _))) => return Ok(()),
-            Some(Err((Some(ErrorCode::InvalidConfig | ErrorCode::InvalidTopicException), error))) => {
-                return Err(format!("the cluster rejects the topic {}: {error}", topic.name));
-            }
-            _ => time::sleep(Duration::from_millis(200)).await,
-        }
-    }
-}
-
 /// Creates the scenario's topics, share groups, quotas and ACLs, retrying until the cluster is up.
 ///
 /// # Errors
@@ -89,7 +64,7 @@ pub async fn create_topics(cluster: Cluster, scenario: &Scenario) -> Result<(), 
         }
     }
     for topic in scenario.initial_topics().chain(&scenario.offsets_topic) {
-        create(&admin, &scenario.resolved(topic)).await?;
+        topics::create_once_up(&admin, &scenario.resolved(topic)).await?;
     }
     while scenario.cluster.secured && admin.create_acls(&application_acls(scenario)).await.is_err() {
         time::sleep(Duration::from_millis(200)).await;

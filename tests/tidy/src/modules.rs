@@ -32,18 +32,22 @@ const BROKER_LAYERS: Layers = &[
 
 const SIM_LAYERS: Layers = &[
     &["lib"],
-    &["batch"],
-    &["report", "trace"],
     &["search"],
     &["run"],
     &["workloads"],
     &["loading"],
     &["mutants"],
     &["world"],
-    &["event_log"],
     &["recording"],
     &["operations"],
     &["built_in", "clock", "external"],
+];
+
+const ANALYSIS_LAYERS: Layers = &[
+    &["lib"],
+    &["batch", "check_command", "report", "state", "trace"],
+    &["failure", "findings", "run_history"],
+    &["event_log"],
 ];
 
 const CHECKER_LAYERS: Layers = &[&["lib"], &["invariants"], &["ledger"], &["event"], &["access", "time"]];
@@ -74,6 +78,7 @@ fn modules_do_not_depend_on_higher_layers() {
     let sources = sources();
     let mut problems = upward_imports(&sources, "broker/src/", BROKER_LAYERS);
     problems.extend(upward_imports(&sources, "sim/src/", SIM_LAYERS));
+    problems.extend(upward_imports(&sources, "sim/analysis/src/", ANALYSIS_LAYERS));
     problems.extend(upward_imports(&sources, "sim/checker/src/", CHECKER_LAYERS));
     assert_none(&problems);
 }

@@ -12,7 +12,7 @@ pub use result::{AssertionLane, AssertionResult, AssertionSubject, AssertionVerd
 
 use crate::{
     InvalidValue, Scenario, TimeSpan, TimelineStep,
-    condition::{Condition, Measure},
+    condition::{Condition, Measure, PartitionValue},
     error::unknown,
     is_default,
 };
@@ -124,12 +124,14 @@ impl Assertion {
     /// Returns the outcomes that have the same causes as what it asserts. What could worsen them on Kafka could fail
     /// it there, and what improves them may make it pass.
     pub fn related_outcomes(&self) -> Vec<OutcomeName> {
-        use OutcomeName::{Lag, Offline, ReadOutage, Rebalances, Unowned, WriteOutage};
+        use OutcomeName::{Expired, Lag, Offline, ReadOutage, Rebalances, Unowned, WriteOutage};
         let mut outcomes = Vec::new();
         for measure in self.condition().into_iter().flat_map(|(_, condition)| condition.measures()) {
             outcomes.extend_from_slice(match measure {
                 Measure::Group(..) if measure.follows_records() => &[ReadOutage, Lag],
                 Measure::Group(..) | Measure::Owner(..) => &[ReadOutage, Unowned, Rebalances],
+                Measure::Partition(PartitionValue::LastStableOffset, _) => &[WriteOutage, Offline, ReadOutage],
+                Measure::Partition(PartitionValue::LogStartOffset, _) => &[Expired],
                 Measure::Partition(..) | Measure::Cluster(_) => &[WriteOutage, Offline],
                 _ => &[],
             });

@@ -71,6 +71,8 @@ enum Condition {
     In(Situation),
     /// A topic has tiered storage.
     Tiered,
+    /// A clock jumps so far forward that records of the run would be older than a topic's retention.
+    JumpPassesRetention,
 }
 
 impl Condition {
@@ -87,6 +89,13 @@ impl Condition {
                 let values = scenario.values_of(&format!("topic.{config}"));
                 let mut times_ms = values.iter().filter_map(|value| value.trim().parse::<u128>().ok());
                 times_ms.any(|time_ms| time_ms < scenario.duration.0.as_millis())
+            }
+            Self::JumpPassesRetention => {
+                let jumps = scenario.timeline.iter().filter(|step| step.fault == Some(FaultKind::ClockJump));
+                let jumps_ms = jumps.filter_map(|step| u128::try_from(step.amount()?).ok());
+                let oldest_ms = jumps_ms.max().map(|jump_ms| jump_ms + scenario.duration.0.as_millis());
+                let values = scenario.values_of("topic.retention.ms");
+                values.iter().filter_map(|value| value.trim().parse().ok()).any(|limit_ms| Some(limit_ms) < oldest_ms)
             }
             Self::Outcome(name) => run.outcomes.get(*name) > Some(0),
             Self::NoLossWithWeakAcks { after_crash } => {
@@ -108,6 +117,7 @@ impl Condition {
             Self::NoLossWithWeakAcks { .. } => "`lost` is 0".into(),
             Self::Before(version) => format!("`kafka` is below {version}"),
             Self::In(situation) => situation.describe().into(),
+            Self::JumpPassesRetention => "a `clock-jump` passes `retention.ms`".into(),
             Self::Tiered => "a topic has `remote.storage.enable`".into(),
         }
     }

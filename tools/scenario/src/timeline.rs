@@ -393,6 +393,9 @@ impl Scenario {
                                a broker, or 'client-pause' or 'hold-requests' for this one";
                 return Err(at(key)(message.into()));
             }
+            if selector.is_client() && matches!(step.fault, Some(FaultKind::ClockJump | FaultKind::ClockSkew)) {
+                return Err(at(key)("gregor cannot give a client a wrong clock: write a node".into()));
+            }
             if selector.is_client() && !takes_client {
                 return Err(at(key)("this step cannot target a client: write 'client-kill' or 'client-pause'".into()));
             }

@@ -167,7 +167,8 @@ impl Player {
     /// Shows the assertions the steps since the last call, and the current values.
     fn evaluate(&mut self, monitor: &mut AssertionMonitor) {
         self.schedule.take_step_events().iter().for_each(|event| monitor.on_step(event));
-        let (at, measurer) = (now(), |measure: &Measure| self.setup.measure(measure));
+        let at = now();
+        let measurer = |measure: &Measure| self.setup.measure(measure);
         monitor.pass_time(at, &measurer);
         monitor.observe(at, ValueChange::Any, &measurer);
     }

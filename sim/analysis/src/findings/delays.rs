@@ -241,7 +241,8 @@ impl Explainer<'_> {
         }
         let mut chain = Chain::default();
         chain.setting(longest);
-        let (name, pause) = (self.names.name(host), seconds(options.time(longest)));
+        let name = self.names.name(host);
+        let pause = seconds(options.time(longest));
         let clause = format!("{name} goes on only with its next attempt, after a pause of up to {pause} ({longest})");
         chain.remark(from, options.in_own_keys(&clause));
         (period.end > from + REACTION_TIME).then(|| fallback(from, period.end, chain))

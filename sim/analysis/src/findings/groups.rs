@@ -635,7 +635,8 @@ impl Explainer<'_> {
         chain.end_at(period.end + SAME_TIME);
 
         let took = outcome.format(measured.outcomes.rebalance_time_ms?);
-        let (from, to) = (self.time(period.start), self.time(period.end));
+        let from = self.time(period.start);
+        let to = self.time(period.end);
         let summary = format!("A rebalance of group {group} took {took}, from {from} to {to}.");
         let finding = self.caused_by(self.finding(outcome, period.start, summary, String::new()), &chain);
         Some(Finding { at_seconds: self.seconds(period.end), ..finding })

@@ -2,7 +2,10 @@
 //! before it reached them, or it passed them.
 
 use super::{Affected, Explainer, Finding, chain::Chain};
-use client::decision::{ClientDecision, ResetReason};
+use client::{
+    PartitionName,
+    decision::{ClientDecision, ResetReason},
+};
 use history::outcomes::Measurements;
 use metadata::config::{broker_keys, topic_keys};
 use protocol::ids::Offset;
@@ -97,7 +100,12 @@ impl Explainer<'_> {
             chain.setting(key);
         }
         match reason {
-            ResetReason::NoCommittedOffset => self.add_missing_offset(&mut chain, skipped, reset.at),
+            ResetReason::NoCommittedOffset => {
+                if let Some(group) = skipped.group {
+                    let is_recreated = self.ledger.reads.has_read_same_name_topic(group, &record.partition);
+                    self.add_missing_offset(&mut chain, (group, &skipped.name), reset.at, is_recreated);
+                }
+            }
             ResetReason::OutOfRange(position) => match self.causes.deleted_at(skipped.tp, position) {
                 Some(at) if at <= reset.at => {
                     chain.event(at, format!("the leader of {} deletes the record at offset {position}", skipped.name));
@@ -132,17 +140,22 @@ impl Explainer<'_> {
     }
 
     /// Explains why a group had no committed offset for a partition at a time, if it has ever had one.
-    fn add_missing_offset(&self, chain: &mut Chain, affected: &Affected<'_>, at: SimTime) {
-        let Some(group) = affected.group else { return };
-        let deletions = self.causes.decisions.offset_deletions.get(&(group.to_owned(), affected.name.clone()));
+    pub(super) fn add_missing_offset(
+        &self,
+        chain: &mut Chain,
+        (group, partition): (&str, &PartitionName),
+        at: SimTime,
+        is_topic_recreated: bool,
+    ) {
+        let deletions = self.causes.decisions.offset_deletions.get(&(group.to_owned(), partition.clone()));
         if let Some(deleted_at) = deletions.into_iter().flatten().rfind(|deleted_at| **deleted_at <= at) {
             let key = broker_keys::OFFSETS_RETENTION_MINUTES;
-            let mut clause = format!("the coordinator deletes the offset of group {group} for {}", affected.name);
+            let mut clause = format!("the coordinator deletes the offset of group {group} for {partition}");
             let minutes = self.ledger.configs().all_broker_values(key).into_iter().min();
             // An offset also goes with its topic.
             if let Some(minutes) = minutes
                 && *deleted_at >= SimTime::START + Duration::from_secs(60 * minutes)
-                && !self.ledger.reads.has_read_same_name_topic(group, &affected.records[0].partition)
+                && !is_topic_recreated
             {
                 chain.setting(key.name());
                 clause += &format!(": it has expired ({}={minutes})", key.name());

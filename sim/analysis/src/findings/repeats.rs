@@ -6,7 +6,10 @@ use super::{
     chain::{Chain, SAME_TIME, Wait, longest},
     faults::{ends_process, stops_process},
 };
-use client::{ClientError, PartitionName, decision::ClientDecision};
+use client::{
+    ClientError, PartitionName,
+    decision::{ClientDecision, ResetReason},
+};
 use collections::SortedMap;
 use history::outcomes::{Measurements, OutcomeName, Repetition};
 use metadata::config::broker_keys;
@@ -172,6 +175,10 @@ impl Explainer<'_> {
     ) {
         let is_reset = |decision: &ClientDecision| matches!(decision, ClientDecision::PositionReset { partition: own, .. } if own == partition);
         if let Some(reset) = self.decisions_of(again.host, period.clone()).rfind(|decision| is_reset(&decision.what)) {
+            if matches!(reset.what, ClientDecision::PositionReset { reason: ResetReason::NoCommittedOffset, .. }) {
+                // The same records are there again, so their topic is the same.
+                self.add_missing_offset(chain, (&earlier.group, partition), reset.at, false);
+            }
             chain.setting("auto.offset.reset");
             chain.event(reset.at, self.client_clause(reset));
             return;

@@ -63,7 +63,8 @@ impl<'a> Lanes<'a> {
     }
 
     fn add(&mut self, entry: &'a RecordingEntry, clock: impl Fn(SimTime) -> i64, used: &SortedSet<String>) {
-        let (at, node) = (clock(entry.at), entry.node);
+        let at = clock(entry.at);
+        let node = entry.node;
         self.hosts.insert(node);
         match &entry.what {
             RecordedEvent::Message { to, api, version, request, bytes, arrives } => {
@@ -110,7 +111,8 @@ pub(super) fn timeline(scenario: &Scenario, outcome: &RunOutcome) -> Value {
     let began_at = timeline_start(entries).as_nanos() as i64;
     let clock = |at: SimTime| (at.as_nanos() as i64 - began_at + 500).div_euclid(1_000);
     let moment = |micros: i64| (micros + 500).div_euclid(1_000);
-    let (start, end) = (clock(SimTime::START), clock(entries.last().map_or(SimTime::START, |entry| entry.at)));
+    let start = clock(SimTime::START);
+    let end = clock(entries.last().map_or(SimTime::START, |entry| entry.at));
     let detail = detail_times(outcome);
     let used = used_partitions(entries);
 

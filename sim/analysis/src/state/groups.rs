@@ -3,6 +3,7 @@
 use super::{NO_VALUE, StateRow, StateTable, cell, host_name, number_list};
 use collections::SortedMap;
 use protocol::wording::counted;
+use scenario::condition::GroupValue;
 use sim::recording::{
     SIMULATOR,
     cluster_state::{
@@ -34,7 +35,7 @@ pub(super) fn offsets(state: &ClusterState, id: &str) -> StateTable {
             None => cell(read.committed),
         };
         committed.extend(read.pending.iter().map(|offset| format!(" ({offset} in an open transaction)")));
-        let lag = state.partitions.get(label).map(|partition| group.lag_in(label, &partition.offsets));
+        let lag = state.partitions.get(label).map(|partition| group.lag_in(label, &partition.offsets, GroupValue::Lag));
         let key = (label.0.topic.to_string(), label.0.partition.0);
         StateRow { host: SIMULATOR, key, cells: vec![label.to_string(), committed, cell(read.position), cell(lag)] }
     };

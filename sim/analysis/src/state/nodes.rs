@@ -25,7 +25,8 @@ pub(super) fn quorum(state: &ClusterState) -> StateTable {
         StateRow::of(*id, vec![HostNames::controller(*id), role, entry(controller.synced), entry(controller.applied)])
     };
 
-    let (able, votes) = (quorum.can_vote, quorum.can_agree);
+    let able = quorum.can_vote;
+    let votes = quorum.can_agree;
     let verdict = if 2 * votes > quorum.voters.len() { "a majority" } else { "no majority" };
     let voters = counted(quorum.voters.len(), "voter");
     let connected = if votes < able { format!(", and at most {votes} can agree") } else { String::new() };

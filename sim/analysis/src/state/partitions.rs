@@ -29,6 +29,9 @@ fn heading(label: &PartitionLabel, PartitionState { committed, offsets, .. }: &P
     let mut text =
         format!("{label}: the controller has committed {}, minimum ISR {}.", parts.join(", "), committed.min_isr);
 
+    if offsets.log_start_offset > 0 {
+        text += &format!(" Log start offset {}.", offsets.log_start_offset);
+    }
     let open = Vec::from_iter(offsets.open_transactions.iter().map(|open| {
         let producer = || format!("producer id {}", open.producer_id);
         let owner = open.transactional_id.as_ref().map_or_else(producer, |id| Escaped(id).to_string());

@@ -80,7 +80,9 @@ impl RebalanceMonitor {
         let mut tasks = Vec::new();
         for node in nodes.cluster.brokers().filter(|_| !polls.groups.is_empty()) {
             let options = nodes.cluster.client_options().map_err(|error| error.message)?.connection;
-            let (polls, id, address) = (polls.clone(), node.id, format!("127.0.0.1:{}", node.kafka_port));
+            let polls = polls.clone();
+            let id = node.id;
+            let address = format!("127.0.0.1:{}", node.kafka_port);
             tasks.push(task::spawn("rebalance-monitor", async move {
                 loop {
                     // The broker is down, paused or not ready.

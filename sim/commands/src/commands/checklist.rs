@@ -134,12 +134,13 @@ mod tests {
         let run = |outage, verdict, observed: &str| {
             let outcomes =
                 Outcomes { lost: Some(0), failed: Some(188), write_outage_ms: Some(outage), ..Outcomes::default() };
-            let (assertion, observed) = ("never a".into(), observed.into());
+            let assertion = "never a".into();
+            let observed = observed.into();
             let assertions = vec![AssertionResult { assertion, verdict, observed, ..AssertionResult::default() }];
             RunOutcome { hash: "h".into(), outcomes, assertions, ..RunOutcome::default() }
         };
-        let (first, second) =
-            (run(10_700, AssertionVerdict::Passed, "held"), run(9_000, AssertionVerdict::Failed, "at 7.1 s"));
+        let first = run(10_700, AssertionVerdict::Passed, "held");
+        let second = run(9_000, AssertionVerdict::Failed, "at 7.1 s");
         let runs = [(1, &first), (2, &second)];
 
         let items = of_outcomes(&scenario, &runs).into_iter().chain(of_assertions(&runs));

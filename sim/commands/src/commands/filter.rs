@@ -78,7 +78,8 @@ pub fn check_names(filter: &RunFilter, entries: &[RecordingEntry]) -> Result<(),
         RecordedEvent::Observed { group, .. } => group.clone(),
         _ => None,
     };
-    let (partitions, groups) = (used_partitions(entries), SortedSet::from_iter(entries.iter().filter_map(group_of)));
+    let partitions = used_partitions(entries);
+    let groups = SortedSet::from_iter(entries.iter().filter_map(group_of));
     for (kind, name, known) in [("partition", &filter.partition, partitions), ("group", &filter.group, groups)] {
         if let Some(name) = name.as_ref().filter(|name| !known.contains(*name)) {
             let mut known: Vec<String> = known.into_iter().collect();

@@ -388,7 +388,8 @@ mod tests {
         let (_, second) = text.split_once("\n\n").unwrap();
         assert_eq!(
             second,
-            "SEED  REBALANCES  MOVED  UNOWNED  IMBALANCE\n1            700    700    0.7 s        700\n"
+            "SEED  REBALANCES  REBALANCE TIME  MOVED  UNOWNED  IMBALANCE\n\
+             1            700           0.7 s    700    0.7 s        700\n"
         );
     }
 

@@ -28,7 +28,7 @@ fn failed_assertion_is_explained_in_every_format_and_survives_shrink_and_pin() {
     for part in [
         "FAIL  crash, seed 1\n      ok    lost 0\n      FAIL  always isr(orders) >= 3: at ",
         "\n      ok    eventually isr(orders) contains node of crash, by the end: held after ",
-        "orders-0: shrinks the ISR",
+        "The last faults and decisions before that:",
         "The state at that moment:",
         "\n1 run, 0 passed, 1 failed",
     ] {

@@ -35,7 +35,8 @@ fn event_log(file: &str, Variant { name, scenario }: &Variant) -> String {
     assert!(outcome.failure.is_none(), "{name}: {}", outcome.verdict());
     assert!(!outcome.is_inconclusive(), "{name}: {:?}", outcome.questions.open);
     // Otherwise a scenario could pass only because its faults have switched off the invariants that it tests.
-    let is_meant_to_exceed = ["beyond/", "outcomes/", "incidents/"].iter().any(|folder| name.starts_with(folder));
+    let is_meant_to_exceed =
+        ["beyond/", "outcomes/", "incidents/", GUARDS].iter().any(|folder| name.starts_with(folder));
     let exceeded = &outcome.unguaranteed_partitions;
     assert!(is_meant_to_exceed || scenario.generated.is_some() || exceeded.is_empty(), "{name}: {exceeded:?}");
     let event_log = format_event_log(&outcome.recorded, &HostNames::of(scenario), &RunFilter::default());
@@ -88,7 +89,7 @@ fn has_evidence(scenario: &Scenario) -> bool {
     let is_required = |name: OutcomeName| scenario.expectation(name).min.is_some_and(|min| min > 0);
     let expects_effect =
         OutcomeName::ALL.into_iter().any(|name| name != OutcomeName::Acknowledged && is_required(name));
-    !scenario.pins.is_empty() || !scenario.marks.is_empty() || expects_effect
+    !scenario.pins.is_empty() || !scenario.marks.is_empty() || !scenario.assertions.is_empty() || expects_effect
 }
 
 #[test]
@@ -150,7 +151,7 @@ fn check_scenarios(is_selected: fn(&str) -> bool) {
     let worker = || {
         while let Some((name, text)) = scenarios.get(next.fetch_add(1, Ordering::Relaxed)) {
             let variants = loading::load_text(name, text).expect("a checked-in scenario is valid").variants;
-            assert!(text.contains("defaults = "), "{name}: write 'defaults' in [cluster]");
+            assert!(name.starts_with(GUARDS) || text.contains("defaults = "), "{name}: write 'defaults' in [cluster]");
             let run = |variant| event_log(name, variant);
             let event_log = variants.iter().map(run).collect::<Vec<_>>().join("\n\n");
             event_logs.lock().expect("the lock is not poisoned").insert(name, event_log);

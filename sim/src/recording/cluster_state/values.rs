@@ -52,20 +52,21 @@ impl ClusterState {
 
     fn group_value(&self, value: GroupValue, group: &GroupState) -> Value {
         match value {
+            GroupValue::State if !group.status.has_coordinator => Value::None,
             GroupValue::State => Value::Phase(group.status.state),
             GroupValue::Members => {
                 let members = group.members.values().filter(|member| member.is_member);
                 Value::Hosts(members.map(|member| Host::Client(member.name.clone())).collect())
             }
             GroupValue::Coordinator => Value::of_node(group.status.has_coordinator.then_some(group.status.coordinator)),
-            GroupValue::Lag => {
+            GroupValue::Lag | GroupValue::CommittedLag => {
                 let mut topics = Vec::from_iter(group.status.topics.iter().map(|topic| Arc::from(topic.as_str())));
                 // A pattern can match further topics.
                 topics.extend(group.partitions.keys().map(|label| label.0.topic.clone()));
                 topics.sort();
                 topics.dedup();
                 let partitions = topics.iter().flat_map(|topic| self.partitions_of(topic));
-                Value::Number(partitions.map(|(label, partition)| group.lag_in(label, &partition.offsets)).sum())
+                Value::Number(partitions.map(|(label, partition)| group.lag_in(label, &partition.offsets, value)).sum())
             }
         }
     }
@@ -87,11 +88,13 @@ impl ClusterState {
 }
 
 impl GroupState {
-    /// Returns the offsets of a partition that the group has neither processed nor committed.
-    pub fn lag_in(&self, label: &PartitionLabel, offsets: &CommittedOffsets) -> i64 {
+    /// Returns the offsets of a partition that the group has not committed, and unless `value` is the committed lag, has
+    /// not processed either.
+    pub fn lag_in(&self, label: &PartitionLabel, offsets: &CommittedOffsets, value: GroupValue) -> i64 {
         let done = self.partitions.get(label).and_then(|read| match &read.share {
             // The members of a share group process records in any order.
             Some(share) => share.start_offset,
+            None if value == GroupValue::CommittedLag => read.committed,
             None => read.position.max(read.committed),
         });
         (offsets.readable_end - done.unwrap_or(0).max(offsets.log_start_offset)).max(0)

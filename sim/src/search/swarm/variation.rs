@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// The folders that are not in the corpus: scenarios that were generated from a failing seed, and those with the
 /// timeouts of a production cluster.
-const EXCLUDED: [&str; 3] = ["regressions/", "outcomes/", "incidents/"];
+const EXCLUDED: [&str; 4] = ["regressions/", "outcomes/", "incidents/", "guards/"];
 /// The maximum number of random steps that are added to a variation.
 const ADDED_MAX: u64 = 3;
 /// The most records or requests of one workload, unless half of its original rate gives more.
@@ -74,6 +74,7 @@ pub fn scenario(draws: &KeyedRng) -> Scenario {
         workloads,
         // The original's expectations need not hold for a variation. All invariants still apply.
         expect: Expect::default(),
+        assertions: Vec::new(),
         compare_outages: false,
         ..base
     };

@@ -402,7 +402,8 @@ impl WatchedAssertion {
         match self.result.took_seconds {
             Some(0.0) => {
                 // A cluster notices many faults only after a timeout, which may be longer than the window.
-                let (end, last) = (windows[windows.len() - 1].1, self.seconds(now));
+                let end = windows[windows.len() - 1].1;
+                let last = self.seconds(now);
                 let lapse =
                     self.result.lane.met.iter().map(|(_, until)| *until).find(|until| (end..last).contains(until));
                 let lapse = lapse.map_or(String::new(), |at| format!(". It stopped holding only later, at {at:.1} s"));

@@ -80,7 +80,7 @@ named_values! {
 named_values! {
     /// A value of a group.
     GroupValue {
-        /// Whether its coordinator has it as empty, rebalancing or stable.
+        /// Whether its coordinator has it as empty, rebalancing or stable. Without a coordinator, it has no state.
         State = "state": Phase,
         /// The members that its coordinator has.
         Members = "members": Clients,
@@ -88,6 +88,8 @@ named_values! {
         Coordinator = "coordinator": Node,
         /// The offsets below the high watermarks that it has neither processed nor committed.
         Lag = "lag": Number,
+        /// The offsets below the high watermarks that it has not committed.
+        CommittedLag = "committed_lag": Number,
     }
 }
 
@@ -269,7 +271,7 @@ impl Measure {
     pub fn follows_records(&self) -> bool {
         match self {
             Self::Partition(value, _) => value.is_offset(),
-            Self::Group(value, _) => *value == GroupValue::Lag,
+            Self::Group(value, _) => matches!(value, GroupValue::Lag | GroupValue::CommittedLag),
             _ => false,
         }
     }

@@ -1,7 +1,7 @@
 //! Pure. The table of the known differences between a run and Apache Kafka.
 
 use super::{
-    Condition::{self, Before, Elapses, Fault, In, NoLossWithWeakAcks, Outcome, Property, Tiered},
+    Condition::{self, Before, Elapses, Fault, In, JumpPassesRetention, NoLossWithWeakAcks, Outcome, Property, Tiered},
     Difference,
     Treatment::{Doubtful, Harsher, Keeps, Kinder, Sets, Varies},
 };
@@ -228,6 +228,19 @@ pub(super) const ALL: &[Difference] = &[
             outcomes: AVAILABILITY,
             bound_ms: None,
             remedy: MEASURE,
+        },
+    },
+    // `UnifiedLog.deleteRetentionMsBreachedSegments`.
+    Difference {
+        subject: "a clock that jumps forward",
+        gregor: "keeps the earlier time for retention for an hour",
+        kafka: "deletes all records that look too old",
+        treatment: Kinder {
+            id: "clock-jump",
+            when: &[JumpPassesRetention],
+            outcomes: &[Expired, Skipped],
+            bound_ms: None,
+            remedy: "keep retention.ms above the largest error of a clock",
         },
     },
     // `Cleaner`.
