@@ -3,7 +3,7 @@
 //! Each incarnation has a new topic id. This client's records have no tags: they exist to expose bugs that confuse
 //! incarnations with the same name. The records of other clients are checked by topic id.
 
-use super::{ADMIN_TIMEOUT, ClientSpec, LATE_REQUEST_MAX, setup};
+use super::{ADMIN_TIMEOUT, ClientSpec, LATE_REQUEST_MAX};
 use client::{
     ClientError,
     admin::Admin,

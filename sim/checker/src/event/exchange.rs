@@ -3,6 +3,7 @@
 use crate::time::SimTime;
 use bytes::Buf;
 use client::connection::{RequestEvent, RequestStage};
+use collections::SortedMap;
 use protocol::{
     api::{self, Api, ApiKey},
     error_code::ErrorCode,
@@ -13,6 +14,9 @@ use protocol::{
     tree::{Format, Struct},
 };
 use std::{cell::OnceCell, fmt};
+
+/// The name of a topic, its id, and a partition, as far as a struct of a message has them.
+type PartKey = (Option<String>, Option<TopicId>, Option<PartitionIndex>);
 
 /// A step of one request. Its messages are decoded when a check first needs them.
 #[derive(Debug)]
@@ -27,6 +31,8 @@ pub struct Exchange {
     version: i16,
     request: OnceCell<Struct>,
     response: OnceCell<Struct>,
+    /// The structs of the request, so that a wide response does not search it once for each partition.
+    request_parts: OnceCell<SortedMap<PartKey, Struct>>,
 }
 
 /// A struct of a message, with what it and the structs around it refer to.
@@ -62,6 +68,7 @@ impl Exchange {
             version,
             request: OnceCell::new(),
             response: OnceCell::new(),
+            request_parts: OnceCell::new(),
         }
     }
 
@@ -112,7 +119,9 @@ impl Exchange {
     /// Returns the part of the request that an entry for a partition answers.
     pub fn request_for(&self, answer: &Entry<'_>) -> Option<&Struct> {
         let key = |entry: &Entry<'_>| (entry.topic.map(str::to_owned), entry.topic_id, entry.partition);
-        self.requested().into_iter().find(|entry| key(entry) == key(answer)).map(|entry| entry.fields)
+        // Of the structs with one key, the outermost is first, and is collected last.
+        let index = || self.requested().iter().rev().map(|entry| (key(entry), entry.fields.clone())).collect();
+        self.request_parts.get_or_init(index).get(&key(answer))
     }
 
     /// Returns the generation or member epoch in the request, if it has one.

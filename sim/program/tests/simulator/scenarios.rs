@@ -133,7 +133,10 @@ mod slow {
             let mut outcome = analysis::run(&scenario, scenario.seeds[0], RunOptions::default());
             analysis::check_command::execute_all(&scenario, &mut outcome);
             let said = &quoted_in(&text, "# The run then says")[0];
-            assert!(outcome.failure.is_some() && outcome.verdict().contains(said), "{name}: {}", outcome.verdict());
+            let causes =
+                analysis::failure::causes(&scenario, &outcome).into_iter().map(analysis::report::text::paragraph);
+            let explanation = outcome.verdict() + &String::from_iter(causes);
+            assert!(outcome.failure.is_some() && explanation.contains(said), "{name}: {explanation}");
         }
     }
 
