@@ -130,7 +130,7 @@ mod slow {
             let change = quoted_in(&text, "# To see it fail");
             let changed = loading::load_text(&name, &text.replacen(&change[0], &change[1], 1)).unwrap();
             let scenario = changed.into_single().unwrap();
-            let mut outcome = analysis::run(&scenario, scenario.seeds[0], RunOptions::default());
+            let mut outcome = analysis::run(&scenario, scenario.seeds_or_default()[0], RunOptions::default());
             analysis::check_command::execute_all(&scenario, &mut outcome);
             let said = &quoted_in(&text, "# The run then says")[0];
             let causes =
