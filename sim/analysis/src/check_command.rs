@@ -1,6 +1,9 @@
 //! Executes the commands of a scenario's assertions, which read the [history](crate::run_history) of a run.
 
-use crate::{batch::driver::PROCESS_FAILURE, failure, run_history};
+use crate::{
+    batch::{driver::PROCESS_FAILURE, interruption::EXIT_INTERRUPTED},
+    failure, run_history,
+};
 use runtime::{
     task::{TerminationSignals, block_on_real},
     time,
@@ -38,6 +41,8 @@ pub fn execute_all(scenario: &Scenario, outcome: &mut RunOutcome) {
     for (assertion, result) in scenario.assertions.iter().zip(&mut results).filter(|(it, _)| !it.command.is_empty()) {
         match execute(assertion, &history) {
             Ok(ended) => ended.judge(result),
+            // The handler of the signal has taken the place of its default action.
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => std::process::exit(EXIT_INTERRUPTED.into()),
             Err(_) if !directory(assertion).is_dir() => {
                 let directory = directory(assertion).display();
                 result.observed =

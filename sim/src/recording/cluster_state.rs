@@ -135,6 +135,13 @@ impl ClusterState {
             StateChange::Controller(id, controller) => set(&mut self.controllers, id, Some(controller)),
             StateChange::Host(id, host) => set(&mut self.hosts, id, Some(host)),
             StateChange::Partition(label, committed) => {
+                // A new topic of the same name has other records.
+                if committed.is_none() && self.partition(label).committed.is_some() {
+                    for read in self.groups.values_mut().filter_map(|group| group.partitions.get_mut(label)) {
+                        read.position = None;
+                        read.share = None;
+                    }
+                }
                 replace(&mut self.partition(label).committed, &committed.as_deref().cloned())
             }
             StateChange::Offsets(label, offsets) => replace(&mut self.partition(label).offsets, offsets),

@@ -7,7 +7,7 @@ use super::interruption;
 use crate::batch::repin;
 use collections::SortedMap;
 use runtime::{disk::Disk, time};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use scenario::{Scenario, ScenarioFile, Variant};
 use sim::{
     loading,
@@ -32,6 +32,9 @@ use tempfile::NamedTempFile;
 const CPU_SECONDS_MAX: u64 = 1_800;
 /// The real time after which the process of a run with a service is killed, for each round.
 const SERVICE_ROUND_MAX: Duration = Duration::from_secs(600);
+
+/// How long a process that is no longer needed gets to end by itself.
+const TERMINATION_GRACE: Duration = Duration::from_millis(500);
 
 /// The name of the failure of a run whose process crashed or was killed.
 pub const PROCESS_FAILURE: &str = "process";
@@ -240,6 +243,14 @@ struct RunningJob {
 impl Drop for RunningJob {
     /// Ends a process that still runs because its batch has failed.
     fn drop(&mut self) {
+        if matches!(self.child.try_wait(), Ok(None)) {
+            // After this signal, the process ends the command of an assertion before itself.
+            kill_process(Pid::from_child(&self.child), Signal::TERM).ok();
+            let since = time::now();
+            while matches!(self.child.try_wait(), Ok(None)) && since.elapsed() < TERMINATION_GRACE {
+                std::thread::yield_now();
+            }
+        }
         self.child.kill().ok();
         self.child.wait().ok();
     }
@@ -432,7 +443,9 @@ impl RunningJob {
 
     /// Ctrl-C reaches all processes at once, so this one may have died of it before its parent has noticed.
     fn check_interruption(&mut self) -> std::io::Result<()> {
-        if self.child.wait()?.signal() == Some(Signal::INT.as_raw()) {
+        let status = self.child.wait()?;
+        if status.signal() == Some(Signal::INT.as_raw()) || status.code() == Some(interruption::EXIT_INTERRUPTED.into())
+        {
             interruption::note();
         }
         interruption::check()
@@ -535,7 +548,7 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
 /// Limits the CPU time, memory and output of a process with mutants. The limits hold even if this process is killed first.
 #[cfg(target_os = "linux")]
 fn limit_resources(child: &Child, time_max: Duration) {
-    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+    use rustix::process::{Resource, Rlimit, prlimit};
     let cpu_seconds = time_max.as_secs() + 1;
     let limits =
         [(Resource::Data, 4 << 30), (Resource::Fsize, 1 << 28), (Resource::Core, 0), (Resource::Cpu, cpu_seconds)];

@@ -1,5 +1,6 @@
 // A lane for each assertion: its windows, and when its condition was as required.
 
+// oxlint-disable-next-line no-unused-vars -- The page joins the scripts, and report.js uses it.
 class AssertionsChart {
   static ROW = 46;
   static BAR = 14;

@@ -3,7 +3,7 @@
 use super::{ClusterState, CommittedOffsets, CommittedPartition, GroupState, PartitionLabel, PartitionState};
 use client::PartitionName;
 use protocol::ids::PartitionIndex;
-use scenario::condition::{ClusterValue, GroupValue, Host, Measure, PartitionValue, Partitions, Value};
+use scenario::condition::{ClusterValue, GroupPhase, GroupValue, Host, Measure, PartitionValue, Partitions, Value};
 use std::sync::Arc;
 
 impl CommittedPartition {
@@ -52,10 +52,10 @@ impl ClusterState {
 
     fn group_value(&self, value: GroupValue, group: &GroupState) -> Value {
         match value {
-            GroupValue::State if !group.status.has_coordinator => Value::None,
+            GroupValue::State if !group.status.has_coordinator => Value::Phase(GroupPhase::Unavailable),
             GroupValue::State => Value::Phase(group.status.state),
             GroupValue::Members => {
-                let members = group.members.values().filter(|member| member.is_member);
+                let members = group.members.values().filter(|member| member.is_member && group.status.has_coordinator);
                 Value::Hosts(members.map(|member| Host::Client(member.name.clone())).collect())
             }
             GroupValue::Coordinator => Value::of_node(group.status.has_coordinator.then_some(group.status.coordinator)),
@@ -98,5 +98,50 @@ impl GroupState {
             None => read.position.max(read.committed),
         });
         (offsets.readable_end - done.unwrap_or(0).max(offsets.log_start_offset)).max(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::*, *};
+
+    fn state_with_group(has_coordinator: bool) -> ClusterState {
+        let status = serde_json::json!({
+            "epoch": 1, "state": "stable", "coordinator": 1, "has_coordinator": has_coordinator,
+            "deposed_coordinators": [], "stored_in": "__consumer_offsets-0", "topics": ["orders"],
+        });
+        let member = GroupMemberState { is_member: true, ..GroupMemberState::default() };
+        let mut state = ClusterState::default();
+        state.change(&StateChange::Group("g".into(), serde_json::from_value(status).unwrap()));
+        state.change(&StateChange::Member("g".into(), "m".into(), Some(member.into())));
+        state
+    }
+
+    fn value(state: &ClusterState, value: GroupValue) -> String {
+        state.value(&Measure::Group(value, "g".into())).unwrap().to_string()
+    }
+
+    #[test]
+    fn group_without_a_coordinator_is_unavailable_and_has_no_members() {
+        assert_eq!(value(&state_with_group(true), GroupValue::State), "stable");
+        let orphaned = state_with_group(false);
+        assert_eq!([GroupValue::State, GroupValue::Members].map(|it| value(&orphaned, it)), ["unavailable", "[]"]);
+    }
+
+    #[test]
+    fn lag_in_a_recreated_topic_counts_from_its_start() {
+        let label: PartitionLabel = "orders-0".parse().unwrap();
+        let created = StateChange::Partition(label.clone(), Some(Box::default()));
+        let offsets = CommittedOffsets { readable_end: 40, ..CommittedOffsets::default() };
+        let read = GroupPartition { position: Some(40), ..GroupPartition::default() };
+        let mut state = state_with_group(true);
+        state.change(&created);
+        state.change(&StateChange::Offsets(label.clone(), offsets.into()));
+        state.change(&StateChange::GroupPartition("g".into(), label.clone(), read.into()));
+        assert_eq!([GroupValue::Lag, GroupValue::CommittedLag].map(|it| value(&state, it)), ["0", "40"]);
+
+        state.change(&StateChange::Partition(label, None));
+        state.change(&created);
+        assert_eq!(value(&state, GroupValue::Lag), "40");
     }
 }

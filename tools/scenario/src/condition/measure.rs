@@ -80,7 +80,7 @@ named_values! {
 named_values! {
     /// A value of a group.
     GroupValue {
-        /// Whether its coordinator has it as empty, rebalancing or stable. Without a coordinator, it has no state.
+        /// Whether its coordinator has it as empty, rebalancing or stable. Without a coordinator, it is unavailable.
         State = "state": Phase,
         /// The members that its coordinator has.
         Members = "members": Clients,

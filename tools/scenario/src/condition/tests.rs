@@ -57,7 +57,7 @@ fn condition_that_could_never_hold_is_rejected_with_its_cure() {
         ("isr(orders) contains follower of orders-0", "write 'node of STEP'"),
         ("isr(orders-0) != node of crash", "write 'contains' or 'does not contain'"),
         ("lag(biling) > 5", "did you mean 'billing'?"),
-        ("state(billing) == PreparingRebalance", "stable, rebalancing or empty"),
+        ("state(billing) == PreparingRebalance", "stable, rebalancing, empty or unavailable"),
         ("owner(orders-0) == node of crash", "is a client"),
         ("owner(orders-0) == consumer 2", "consumer 2"),
         ("leader(orders-0) == node of crush", "did you mean 'crash'?"),

@@ -33,10 +33,12 @@ pub enum GroupPhase {
     Rebalancing,
     /// Every member has its assignment.
     Stable,
+    /// No broker serves it.
+    Unavailable,
 }
 
 impl GroupPhase {
-    pub(super) const ALL: [Self; 3] = [Self::Empty, Self::Rebalancing, Self::Stable];
+    pub(super) const ALL: [Self; 4] = [Self::Empty, Self::Rebalancing, Self::Stable, Self::Unavailable];
 
     /// Returns the word for it in a condition.
     pub fn name(self) -> &'static str {
@@ -44,6 +46,7 @@ impl GroupPhase {
             Self::Empty => "empty",
             Self::Rebalancing => "rebalancing",
             Self::Stable => "stable",
+            Self::Unavailable => "unavailable",
         }
     }
 }
@@ -178,7 +181,7 @@ impl ValueKind {
             Self::Client => "a client: write == or != and a name such as 'consumer 1', 'node of STEP' or none",
             Self::Clients => "a set of clients: write 'contains consumer 1', or == 2 for its size",
             Self::Flag => "true or false: write == true or == false",
-            Self::Phase => "the state of a group: write == or != and stable, rebalancing or empty",
+            Self::Phase => "the state of a group: write == or != and stable, rebalancing, empty or unavailable",
         }
     }
 }
