@@ -56,7 +56,11 @@ impl<T> Chunks<T> {
     /// Returns the place of the item that `compare` finds equal, or as an error the place to insert it at.
     pub(crate) fn search(&self, compare: impl Fn(&T) -> Ordering) -> Result<Position, Position> {
         let Some((_, later)) = self.chunks.split_first() else { return Err(Position::default()) };
-        let chunk = later.partition_point(|chunk| compare(&chunk[0]).is_le());
+        // In a long sequence of offsets or times, most searches are for the newest.
+        let chunk = match later.last() {
+            Some(last) if compare(&last[0]).is_gt() => later.partition_point(|chunk| compare(&chunk[0]).is_le()),
+            _ => later.len(),
+        };
         match self.chunks[chunk].binary_search_by(compare) {
             Ok(index) => Ok(Position { chunk, index }),
             Err(index) => Err(Position { chunk, index }),

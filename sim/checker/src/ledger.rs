@@ -28,6 +28,7 @@
 //! | [`Losses`] | Which committed batches they have lost |
 //! | [`ExemptionLog`] | How often a failed check was excused, and why |
 //! | [`ChangeCounter`] | How many ISR changes, elections and rebalances the invariants have seen |
+//! | [`ChangeJournal`] | Which partitions have changed lately |
 //! | [`SentRecords`], [`GroupReads`] | What producers have sent, and what groups have read |
 //! | [`TransactionHistory`] | The transactions as their clients saw them |
 //! | [`ClientSessions`] | What the requests of clients say about group members |
@@ -68,6 +69,7 @@ mod faults;
 mod groups;
 mod guarantees;
 mod health;
+mod journal;
 mod locations;
 mod losses;
 mod metadata;
@@ -104,6 +106,7 @@ pub(crate) use groups::LoggedStreamsGroup;
 pub use groups::{BatchContents, GroupLogs, LoggedOffset};
 pub use guarantees::Guarantees;
 pub use health::{AFTERMATH_MAX, Health};
+pub use journal::{ChangeJournal, JournalPosition};
 pub use locations::{LogLocations, RoutedEvent};
 pub use losses::Losses;
 pub use metadata::MetadataHistory;
@@ -180,6 +183,8 @@ pub struct Ledger {
     pub exemptions: ExemptionLog,
     /// The changes that the invariants have checked.
     pub changes: ChangeCounter,
+    /// The partitions that the latest events have concerned.
+    pub journal: ChangeJournal,
 
     /// The client history of every produced record.
     pub sent: SentRecords,

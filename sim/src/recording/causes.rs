@@ -382,12 +382,10 @@ impl Causes {
             self.note_throttle(at, exchange);
         }
         if exchange.is(&[api::PRODUCE]) {
-            for answer in exchange.answers() {
+            for answer in exchange.errors() {
                 self.has_sequence_gap |=
                     matches!(answer.error(), ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId);
-                if answer.error() != ErrorCode::None {
-                    self.last_produce_error = Some((at, answer.error()));
-                }
+                self.last_produce_error = Some((at, answer.error()));
             }
         }
         if exchange.is(&[api::JOIN_GROUP, api::SYNC_GROUP]) && at >= exchange.sent_at + STALL_TIME {

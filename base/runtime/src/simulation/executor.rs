@@ -92,7 +92,8 @@ pub(super) struct Executor {
     slots: Vec<Slot>,
     free: Vec<u32>,
     queue: BinaryHeap<Reverse<QueuedEvent>>,
-    timers: SortedMap<(u64, u64), Waker>,
+    /// The earliest is last, where a change moves the fewest others.
+    timers: SortedMap<Reverse<(u64, u64)>, Waker>,
     sequence: u64,
     /// The futures of crashed processes, kept so that their destructors do not run during the run.
     abandoned: Vec<(ProcessId, TaskFuture)>,
@@ -130,12 +131,12 @@ impl Executor {
 
     pub(super) fn arm(&mut self, at: u64, waker: Waker) -> u64 {
         self.sequence += 1;
-        self.timers.insert((at, self.sequence), waker);
+        self.timers.insert(Reverse((at, self.sequence)), waker);
         self.sequence
     }
 
     pub(super) fn disarm(&mut self, at: u64, id: u64) -> Option<Waker> {
-        self.timers.remove(&(at, id))
+        self.timers.remove(&Reverse((at, id)))
     }
 
     /// Returns the process and name of each unfinished task.
@@ -256,12 +257,12 @@ impl Simulation {
     /// Processes the next timer or queued event. Returns `false` if there is none.
     pub(super) fn step(&self) -> bool {
         let mut executor = self.executor.borrow_mut();
-        let timer = executor.timers.first_key_value().map(|((at, _), _)| *at);
+        let timer = executor.timers.last_key_value().map(|(Reverse((at, _)), _)| *at);
         let queued = executor.queue.peek().map(|event| event.0.at);
         match (timer, queued) {
             (None, None) => return false,
             (Some(at), queued) if queued.is_none_or(|queued| at <= queued) => {
-                let (_, waker) = executor.timers.pop_first().expect("peeked above");
+                let (_, waker) = executor.timers.pop_last().expect("peeked above");
                 drop(executor);
                 self.now.set(at.max(self.now.get()));
                 waker.wake();

@@ -116,6 +116,14 @@ impl Exchange {
         self.response().map(|response| self.subject().enter(response).with_descendants()).unwrap_or_default()
     }
 
+    /// Returns the structs of the response that have an error. Most responses have none, and their request stays undecoded.
+    pub fn errors(&self) -> Vec<Entry<'_>> {
+        if !self.response().is_some_and(has_error) {
+            return Vec::new();
+        }
+        self.answers().into_iter().filter(|entry| !entry.error().is_none()).collect()
+    }
+
     /// Returns the part of the request that an entry for a partition answers.
     pub fn request_for(&self, answer: &Entry<'_>) -> Option<&Struct> {
         let key = |entry: &Entry<'_>| (entry.topic.map(str::to_owned), entry.topic_id, entry.partition);
@@ -175,9 +183,17 @@ impl<'a> Entry<'a> {
 
     /// Returns the struct's own error code. A number that Kafka does not define is `UNKNOWN_SERVER_ERROR`.
     pub fn error(&self) -> ErrorCode {
-        let code = self.fields.find_number(&["error_code", "partition_error_code"]);
-        ErrorCode::from_wire(code.unwrap_or(0) as i16)
+        error_of(self.fields)
     }
+}
+
+fn error_of(fields: &Struct) -> ErrorCode {
+    let code = fields.find_number(&["error_code", "partition_error_code"]);
+    ErrorCode::from_wire(code.unwrap_or(0) as i16)
+}
+
+fn has_error(fields: &Struct) -> bool {
+    !error_of(fields).is_none() || fields.children().any(has_error)
 }
 
 impl fmt::Display for Entry<'_> {

@@ -45,6 +45,7 @@ impl Ledger {
         if let AnyEvent::Handler(event) = observed.event {
             return self.requests.observe(node, event, &self.metadata, self.now);
         }
+        self.journal.observe(observed.event);
         self.metadata.track_offsets(observed);
         self.quorum.forget_abandoned_removals(&self.health, self.now);
 

@@ -223,7 +223,7 @@ impl MemberSession {
             _ => return,
         };
         let is_new = self.epochs.last().is_none_or(|last| last.epoch != epoch);
-        if is_new && exchange.answers().iter().all(|entry| entry.error().is_none()) {
+        if is_new && exchange.errors().is_empty() {
             self.epochs.push(ReceivedEpoch { epoch, received_at: now });
         }
     }

@@ -76,7 +76,8 @@ impl IdleProducersExpire {
     /// Returns the most producers that one replica may have.
     fn needed_by(&self, ledger: &Ledger, broker: BrokerId, tp: TopicPartition, lifetime: Duration) -> usize {
         let producers = &self.active_at[&tp];
-        let must_expire = ledger.metadata.image.partition(tp).is_some_and(|state| state.isr.contains(&broker))
+        let must_expire = producers.values().any(|at| ledger.now > *at + lifetime)
+            && ledger.metadata.image.partition(tp).is_some_and(|state| state.isr.contains(&broker))
             && ledger.availability().committing_since(tp) + retention_interval(ledger) < ledger.now
             && !ledger.has_lost(&Entity::Partition(tp), Guarantee::TrueClocks)
             && !ledger.has_lost(&Entity::Partition(tp), Guarantee::WholePartition)

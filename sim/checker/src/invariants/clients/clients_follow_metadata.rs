@@ -84,7 +84,7 @@ impl ClientsFollowMetadata {
 
     fn check_repetitions(&mut self, ledger: &Ledger, client: BrokerId, exchange: &Exchange) -> Verdict {
         let now = ledger.now;
-        for entry in exchange.answers().into_iter().filter(|entry| REDIRECTIONS.contains(&entry.error())) {
+        for entry in exchange.errors().into_iter().filter(|entry| REDIRECTIONS.contains(&entry.error())) {
             let what = format!("{exchange} has got {} for {entry}", entry.error());
             let (first, last) = self.repetitions.entry((client, what.clone())).or_insert((now, now));
             // A leader that cannot open its log gives the same errors to a client that has the right metadata.

@@ -75,10 +75,11 @@ impl ErrorsAreJustified {
 impl Check for ErrorsAreJustified {
     fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let AnyEvent::Exchange(exchange) = observed.event else { return Ok(()) };
-        for entry in exchange.answers() {
+        let entries = if exchange.is(&[api::PRODUCE]) { exchange.answers() } else { exchange.errors() };
+        for entry in entries {
             let code = entry.error();
             if code.is_none() {
-                if exchange.is(&[api::PRODUCE]) && entry.fields.has("base_offset") {
+                if entry.fields.has("base_offset") {
                     self.on_acknowledged(ledger, exchange, &entry);
                 }
                 continue;

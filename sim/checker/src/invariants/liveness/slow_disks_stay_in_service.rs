@@ -58,7 +58,7 @@ fn check_throttled(ledger: &Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         AnyEvent::Exchange(exchange)
             if is_calm_since(exchange.sent_at) && ledger.objects.healthy_since() <= exchange.sent_at =>
         {
-            let failed = exchange.answers().into_iter().find(|entry| entry.error() == ErrorCode::KafkaStorageError);
+            let failed = exchange.errors().into_iter().find(|entry| entry.error() == ErrorCode::KafkaStorageError);
             failed.map_or(Ok(()), |entry| {
                 fail!(answer(ledger, exchange, &entry), "{exchange} got a storage error for {entry} from a slow disk")
             })

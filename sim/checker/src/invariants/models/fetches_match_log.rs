@@ -8,6 +8,8 @@
 //! - [`leaders`] checks that the high watermark, up to which consumers read, advances as the followers fetch, and
 //!   that a follower which has caught up is proposed for the ISR.
 //!
+//! A partition is read again only if the ledger's journal says that it may have changed.
+//!
 //! A response may have fewer batches than would fit, because a read ends with its segment. Which replica a consumer is sent
 //! to is left to `responses_match_cluster`.
 
@@ -23,7 +25,7 @@ use super::{
 };
 use crate::{
     invariants::{AnyEvent, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict},
-    ledger::{ServedLog, ServedRequest},
+    ledger::{JournalPosition, ServedLog, ServedRequest},
 };
 use answers::{FetchAnswer, FetchOutcome, Fetcher};
 use broker_events::ReplicaEvent;
@@ -35,7 +37,7 @@ use protocol::{
     ids::{Offset, ProducerId, TopicPartition},
     messages::{FetchRequest, FetchResponse, fetch_response::PartitionData},
 };
-use sessions::{FetchSessions, SessionPartition, SessionPartitionKey};
+use sessions::{FetchSessions, SessionContents, SessionPartition, SessionPartitionKey};
 use storage::event::LogEvent;
 
 /// Judges every Fetch response.
@@ -76,11 +78,16 @@ impl PartitionFetch {
 
     fn read(&mut self, log: ServedLog<'_>, fetcher: Fetcher) {
         for log in log.in_possible_epochs() {
-            let answer = FetchAnswer::new(log, fetcher, &self.asked);
+            let answer = FetchAnswer::new(log, fetcher.terms(), &self.asked);
             if !self.answers.contains(&answer) {
                 self.answers.push(answer);
             }
         }
+    }
+
+    fn into_session_partition(mut self) -> SessionPartition {
+        let is_certain = self.answers.len() == 1 && !self.had_no_role;
+        SessionPartition { last_answer: self.answers.pop().filter(|_| is_certain), ..self.asked }
     }
 
     /// Returns whether one of [`UNAVAILABLE`] is wrong. A follower may always turn a consumer away.
@@ -157,6 +164,8 @@ struct PendingFetch {
     is_out_of_session: bool,
     /// Sorted by their keys.
     partitions: Vec<PartitionFetch>,
+    /// When the partitions were last read, by this fetch or by the previous one of its session.
+    read_at: Option<JournalPosition>,
     /// The violation, if the fetch was not woken when a partition got records.
     overslept: Option<Failure>,
 }
@@ -211,10 +220,24 @@ impl ReferenceModel for Fetches {
         if fetch.polls == 1 {
             let asked = self.sessions.on_request(request.node, body);
             fetch.is_out_of_session = asked.is_none();
-            fetch.partitions = asked.unwrap_or_default().into_iter().map(PartitionFetch::new).collect();
+            let SessionContents { partitions, last_read } = asked.unwrap_or_default();
+            fetch.partitions = partitions.into_iter().map(PartitionFetch::new).collect();
+            fetch.read_at = last_read.filter(|(_, terms)| *terms == fetcher.terms()).map(|(position, _)| position);
         }
 
+        let changed = fetch.read_at.and_then(|position| ledger.journal.changed_since(position));
+        fetch.read_at = Some(ledger.journal.position());
         for partition in &mut fetch.partitions {
+            let last_answer = partition.asked.last_answer.take();
+            if let Some((changed, tp)) = changed.as_ref().zip(partition.asked.key.by_id())
+                && !changed.contains(&tp)
+                && (fetch.polls > 1 || last_answer.is_some())
+            {
+                if let Some(answer) = last_answer {
+                    partition.answers = vec![answer];
+                }
+                continue;
+            }
             let Some(log) = partition.asked.key.find_log(ledger, request.node) else {
                 partition.had_no_role = true;
                 continue;
@@ -305,8 +328,9 @@ impl ReferenceModel for Fetches {
             return Err(violation);
         }
 
-        let partitions = fetch.partitions.into_iter().map(|partition| partition.asked).collect();
-        self.sessions.on_response(request.node, body, response.session_id, partitions);
+        let partitions = fetch.partitions.into_iter().map(PartitionFetch::into_session_partition).collect();
+        let last_read = fetch.read_at.map(|position| (position, fetcher.terms()));
+        self.sessions.on_response(request.node, body, response.session_id, SessionContents { partitions, last_read });
         Ok(())
     }
 }

@@ -205,7 +205,7 @@ fn configs(image: &Image, exchange: &Exchange, entry: &Entry<'_>) -> Option<bool
 fn features(image: &Image, exchange: &Exchange, _: &Entry<'_>) -> Option<bool> {
     let level = |update: &Struct| i64::from(image.features.level(update.text("feature")).unwrap_or(0));
     let mut updates = exchange.request().structs("feature_updates");
-    let has_succeeded = exchange.answers().iter().all(|entry| entry.error().is_none());
+    let has_succeeded = exchange.errors().is_empty();
     has_succeeded.then(|| updates.all(|update| level(update) == update.number("max_version_level")))
 }
 

@@ -38,6 +38,19 @@ const HINTS: [&str; 2] = [checkpoint::HIGH_WATERMARK, "controller-addresses"];
 struct PromisesAreDurable {
     /// The leader epoch cache of each log in use, which `epoch_cache_matches_log` has compared with its batches.
     epochs: SortedMap<(BrokerId, TopicPartition), Vec<EpochEntry>>,
+    recovery_points: SortedMap<BrokerId, LastCheckpoint>,
+}
+
+/// The checkpoint that was read last. Each log of a disk reads the same one, which has a line for each of them.
+#[derive(Default)]
+struct LastCheckpoint(Option<(Vec<u8>, Option<Checkpoint>)>);
+
+impl LastCheckpoint {
+    fn parse(&mut self, file: &FileImage) -> Option<&Checkpoint> {
+        self.0.take_if(|(bytes, _)| *bytes != file.stable_bytes());
+        let (_, parsed) = self.0.get_or_insert_with(|| (file.stable_bytes().to_vec(), parse_checkpoint(file)));
+        parsed.as_ref()
+    }
 }
 
 impl Check for PromisesAreDurable {
@@ -57,7 +70,7 @@ impl Check for PromisesAreDurable {
 }
 
 impl PromisesAreDurable {
-    fn judge(&self, node: BrokerId, promise: &Promise) -> Result<(), String> {
+    fn judge(&mut self, node: BrokerId, promise: &Promise) -> Result<(), String> {
         match promise {
             Promise::Raft(action, durable) => raft::judge(action, durable),
             Promise::AppliesEntry(root) => require_if_present(root, &["meta.properties", "quorum-identity"])
@@ -65,7 +78,12 @@ impl PromisesAreDurable {
             Promise::RenamesFile(file, new_name) => judge_rename(file, new_name),
             Promise::Log { action, in_use, log } => {
                 let epochs = in_use.and_then(|tp| self.epochs.get(&(node, tp)));
-                logs::judge(action, log, epochs.map_or(&[], Vec::as_slice))
+                logs::judge(
+                    action,
+                    log,
+                    epochs.map_or(&[], Vec::as_slice),
+                    self.recovery_points.entry(node).or_default(),
+                )
             }
             Promise::CheckpointsRecoveryPoints { checkpoint, unsynced } => judge_recovery_points(checkpoint, unsynced),
             Promise::ShutsDownCleanly(unsynced) => judge_clean_shutdown(unsynced),

@@ -44,6 +44,21 @@ pub(super) struct Fetcher {
     version: i16,
 }
 
+/// All that a [`FetchAnswer`] takes from its [`Fetcher`].
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct FetchTerms {
+    follower: Option<BrokerId>,
+    needs_leader: bool,
+    reads_committed: bool,
+}
+
+impl FetchTerms {
+    /// With tiered storage, a follower sees only the local log.
+    fn log_start(self, log: ServedLog<'_>) -> Offset {
+        if self.follower.is_some() { log.replica.log_start_offset } else { log.replica.client_start() }
+    }
+}
+
 impl Fetcher {
     pub fn new(request: &ServedRequest, body: &FetchRequest) -> Self {
         let version = request.version();
@@ -63,9 +78,8 @@ impl Fetcher {
         }
     }
 
-    /// With tiered storage, a follower sees only the local log.
-    fn log_start(self, log: ServedLog<'_>) -> Offset {
-        if self.follower.is_some() { log.replica.log_start_offset } else { log.replica.client_start() }
+    pub fn terms(self) -> FetchTerms {
+        FetchTerms { follower: self.follower, needs_leader: self.needs_leader, reads_committed: self.reads_committed }
     }
 
     /// Returns whether the broker may take the fetch for one of the follower's earlier incarnations (KIP-903).
@@ -138,7 +152,7 @@ pub(super) struct FetchAnswer {
 }
 
 impl FetchAnswer {
-    pub fn new(log: ServedLog<'_>, fetcher: Fetcher, asked: &SessionPartition) -> Self {
+    pub fn new(log: ServedLog<'_>, fetcher: FetchTerms, asked: &SessionPartition) -> Self {
         let log_start_offset = fetcher.log_start(log);
         let last_stable_offsets = log.last_stable_offsets();
         let end = match fetcher.follower {
@@ -210,7 +224,7 @@ impl FetchAnswer {
     }
 }
 
-fn check_position(log: ServedLog<'_>, fetcher: Fetcher, asked: &SessionPartition, end: Offset) -> FetchOutcome {
+fn check_position(log: ServedLog<'_>, fetcher: FetchTerms, asked: &SessionPartition, end: Offset) -> FetchOutcome {
     let offset = asked.fetch_offset;
     if offset < fetcher.log_start(log).max(Offset::ZERO) {
         return FetchOutcome::Error(ErrorCode::OffsetOutOfRange);

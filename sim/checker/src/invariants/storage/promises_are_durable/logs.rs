@@ -3,7 +3,7 @@
 use super::super::log_files::{
     INDEXES, has_corrupted, is_segment_file, name_of, parse_name, stored_batches, with_extension,
 };
-use super::{entry_of, parse_checkpoint, require, require_if_present};
+use super::{LastCheckpoint, entry_of, parse_checkpoint, require, require_if_present};
 use crate::event::{DirectoryImage, LogAction};
 use protocol::ids::Offset;
 use std::sync::Arc;
@@ -14,10 +14,15 @@ const TOPIC_ID: &str = "partition.metadata";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 /// `epochs` is the log's leader epoch cache, or empty if that is unknown.
-pub(super) fn judge(action: &LogAction, log: &DirectoryImage, epochs: &[EpochEntry]) -> Result<(), String> {
+pub(super) fn judge(
+    action: &LogAction,
+    log: &DirectoryImage,
+    epochs: &[EpochEntry],
+    recovery_points: &mut LastCheckpoint,
+) -> Result<(), String> {
     let verdict = match action {
         LogAction::Opens => require_path(log),
-        LogAction::FirstAppends { base_offset, root } => require_writable(log, root, *base_offset),
+        LogAction::FirstAppends { base_offset, root } => require_writable(log, root, *base_offset, recovery_points),
         LogAction::Flushes(point) => require_flushed(log, epochs, *point),
         LogAction::EndsTruncation => require_truncated(log),
         LogAction::DeletesSegment { base_offset, root } => require_replaced(log, root, *base_offset),
@@ -82,7 +87,12 @@ fn require_removed_above(log: &DirectoryImage, offset: Offset) -> Result<(), Str
 
 /// A power loss must not give new records to another topic, node or log, nor hide them behind the proof of a clean shutdown
 /// (KAFKA-10471) or below the checkpointed recovery point.
-fn require_writable(log: &DirectoryImage, root: &DirectoryImage, base_offset: Offset) -> Result<(), String> {
+fn require_writable(
+    log: &DirectoryImage,
+    root: &DirectoryImage,
+    base_offset: Offset,
+    recovery_points: &mut LastCheckpoint,
+) -> Result<(), String> {
     require_path(log)?;
     require(log, TOPIC_ID)?;
     require(root, "meta.properties")?;
@@ -91,8 +101,8 @@ fn require_writable(log: &DirectoryImage, root: &DirectoryImage, base_offset: Of
     }
     require_truncated(log)?;
 
-    let points = root.durable_file(checkpoint::RECOVERY_POINT).and_then(parse_checkpoint);
-    let point = points.and_then(|points| entry_of(&points, log)).unwrap_or(Offset::ZERO);
+    let points = root.durable_file(checkpoint::RECOVERY_POINT).and_then(|file| recovery_points.parse(file));
+    let point = points.and_then(|points| entry_of(points, log)).unwrap_or(Offset::ZERO);
     if point > base_offset && truncated_to(log).is_none_or(|truncated| truncated > base_offset) {
         return Err(format!("the checkpointed recovery point is {point}, and no synced marker overrules it"));
     }
