@@ -10,7 +10,7 @@
 //!
 //! `broker/src/replica_manager/loading.rs` decides which logs need recovery. [`leftovers`] completes interrupted operations,
 //! [`scan`] validates the batches, and [`epochs`], [`producers`] and [`transactions`] rebuild the derived state.
-//! [`cross_checks`] compares what has no checksum with a second source.
+//! [`cross_checks`] compares what has no checksum with a second source. [`trust`] says what needs no verification.
 
 mod cross_checks;
 mod epochs;
@@ -20,6 +20,7 @@ mod partition_metadata;
 mod producers;
 mod scan;
 mod transactions;
+mod trust;
 
 pub(crate) use partition_metadata::{read_partition_metadata, restore_partition_metadata, write_partition_metadata};
 pub(crate) use producers::{load_producers, read_snapshot};
@@ -50,6 +51,7 @@ use std::{
     io, mem,
     sync::{Arc, atomic::AtomicU64},
 };
+use trust::{Evidence, Trust};
 
 /// Whether the directory has a `partition.metadata` or a non-empty segment: see [`crate::directory::has_log`].
 pub(crate) fn exists(disk: &Disk, directory: &str) -> std::io::Result<bool> {
@@ -188,8 +190,8 @@ pub(crate) async fn open(
     }
     runtime::sometimes!(truncated_bytes > 0, "log recovery truncated a torn tail");
     runtime::sometimes!(log.is_damaged(), "log recovery found damage");
-    if recovery != RecoveryMode::Clean {
-        log.emit(|| LogEvent::TailVerified { partition, from: torn_from });
+    if let Some(from) = torn_from {
+        log.emit(|| LogEvent::TailVerified { partition, from });
     }
     emit_opened(&log, truncated_bytes);
     Ok(log)
@@ -305,17 +307,7 @@ struct LogLoader {
     now: WallMillis,
     /// The checkpointed log start offset.
     log_start_offset: Offset,
-    /// The checkpointed recovery point, or zero after a clean shutdown.
-    recovery_point: Offset,
-    /// See [`RecoveryMode::UnknownRecoveryPoint`].
-    is_recovery_point_unknown: bool,
-    /// The offset from which an invalid batch is a torn write.
-    torn_from: Offset,
-    /// The offset below which all records are known to be synced.
-    synced_below: Offset,
-    /// The end of the lost segments at the start of the log, or zero.
-    lost_below: Offset,
-    is_clean: bool,
+    mode: RecoveryMode,
     /// See [`Log::may_hide_records`].
     hides_tail: bool,
     /// See [`Log::is_read_only`].
@@ -349,7 +341,7 @@ struct LoadedLog {
     was_unrecovered: bool,
     dir_changed: bool,
     torn: Vec<(Offset, u64)>,
-    torn_from: Offset,
+    torn_from: Option<Offset>,
 }
 
 impl LogLoader {
@@ -360,11 +352,6 @@ impl LogLoader {
         (recovery, log_start_offset): (RecoveryMode, Offset),
         now: WallMillis,
     ) -> Self {
-        let (recovery_point, synced_below) = match recovery {
-            RecoveryMode::Clean => (Offset::ZERO, Offset(i64::MAX)),
-            RecoveryMode::Unclean { recovery_point } => (recovery_point, recovery_point),
-            RecoveryMode::UnknownRecoveryPoint => (Offset::ZERO, Offset::ZERO),
-        };
         let is_from_kafka = partition_metadata::is_from_kafka(disk, directory);
         Self {
             partition,
@@ -373,12 +360,7 @@ impl LogLoader {
             config: config.clone(),
             now,
             log_start_offset,
-            recovery_point,
-            is_recovery_point_unknown: recovery == RecoveryMode::UnknownRecoveryPoint,
-            torn_from: synced_below,
-            synced_below,
-            lost_below: Offset::ZERO,
-            is_clean: recovery == RecoveryMode::Clean,
+            mode: recovery,
             hides_tail: false,
             is_read_only: false,
             in_transaction: SortedSet::new(),
@@ -408,44 +390,49 @@ impl LogLoader {
         let mut bases = self.find_segments()?;
         self.drop_deleted(&mut bases, self.log_start_offset)?;
         let stored = self.read_epochs()?;
-        self.find_missing_start(&mut bases, stored.as_ref())?;
-        if let Some(to) = self.truncated_to().filter(|_| !self.is_clean) {
-            self.synced_below = self.synced_below.min(to.max(bases[bases.len() - 1]));
-        }
-        self.torn_from = if self.is_recovery_point_unknown { bases[bases.len() - 1] } else { self.synced_below };
+        let lost_below = self.find_missing_start(&mut bases, stored.as_ref())?;
+        let last_base = bases[bases.len() - 1];
+        let trust = Trust::new(Evidence {
+            mode: self.mode,
+            truncated_to: self.truncated_to(),
+            last_base,
+            last_snapshot: self.snapshots.last().copied(),
+            lost_below,
+        });
+
+        self.epochs = stored.clone().unwrap_or_default();
         let scans_all = scans_all || self.has(Marker::Unrecovered);
         if !scans_all {
-            let durable_count = bases.partition_point(|base| *base <= self.synced_below && self.is_flushed_past(*base));
-            self.open_closed(&bases, durable_count.saturating_sub(1))?;
-            if self.is_clean {
-                self.open_last_cleanly(bases[bases.len() - 1])?;
+            let durable_count = bases.partition_point(|base| trust.has_durable_roll(*base));
+            self.open_closed(&bases, durable_count.saturating_sub(1), trust)?;
+            if trust.is_clean() {
+                self.open_last_cleanly(last_base, trust)?;
             }
-            self.check_first_epoch(stored.as_ref())?;
-            self.check_last_epoch(stored.as_ref())?;
+            self.restore_first_epochs()?;
+            self.check_last_epoch(stored.is_some())?;
         }
-        self.epochs = stored.clone().unwrap_or_default();
-        self.scan(&bases[self.segments.len()..], stored.as_ref())?;
+        self.scan(&bases[self.segments.len()..], stored.as_ref(), trust)?;
         if self.gaps && !self.has(Marker::Compacted) {
             // Create the marker file, because the topic's `cleanup.policy` may differ at the next start.
             self.unsynced.push((Offset::ZERO, Marker::Compacted.create(&self.disk, &self.directory)?));
             self.dir_changed = true;
         }
         let has_lost_start = stored.is_none() && bases[0] > Offset::ZERO;
-        let mut log = self.take_log(&stored.unwrap_or_default());
-        self.restore_derived_state(&mut log, scans_all)?;
+        let mut log = self.take_log(&stored.unwrap_or_default(), trust);
+        self.restore_derived_state(&mut log, scans_all, trust)?;
         let was_unrecovered = self.has(Marker::Unrecovered) && !log.is_read_only;
-        let Self { dir_changed, torn, torn_from, .. } = self;
-        Ok(LoadedLog { log, dir_changed, torn, torn_from, has_lost_start, was_unrecovered })
+        let Self { dir_changed, torn, .. } = self;
+        Ok(LoadedLog { log, dir_changed, torn, torn_from: trust.torn_from(), has_lost_start, was_unrecovered })
     }
 
     /// Moves the segments into a log that has no producer state yet.
-    fn take_log(&mut self, stored: &LeaderEpochs) -> Log {
+    fn take_log(&mut self, stored: &LeaderEpochs, trust: Trust) -> Log {
         let start = self.segments[0].base_offset;
         let active = &self.segments[self.segments.len() - 1];
         let end = active.end_offset;
         self.epochs.truncate_from_start(start);
         self.epochs.truncate_from_end(end);
-        let recovery_point = if self.is_clean { end } else { self.recovery_point };
+        let recovery_point = trust.first_recovery_point(end);
         let compaction = self.markers.iter().filter_map(|marker| match marker {
             Marker::Compaction(state) => Some(*state),
             _ => None,
@@ -468,8 +455,8 @@ impl LogLoader {
         if log.epochs != *stored {
             log.durability.set_epochs(&log.epochs);
         }
-        if log.truncated_to.is_some() && !self.is_clean {
-            log.durability.truncated(self.synced_below);
+        if let Some(synced_below) = trust.synced_below().filter(|_| log.truncated_to.is_some()) {
+            log.durability.truncated(synced_below);
         }
         for (min_end_offset, file) in self.unsynced.drain(..) {
             log.durability.register_aux_file(min_end_offset, file);
@@ -478,7 +465,7 @@ impl LogLoader {
     }
 
     /// Rebuilds the transaction indexes and the producer state, or makes the log read-only if damage prevents that.
-    fn restore_derived_state(&mut self, log: &mut Log, is_verified: bool) -> Result<(), LogError> {
+    fn restore_derived_state(&mut self, log: &mut Log, is_verified: bool, trust: Trust) -> Result<(), LogError> {
         log.mark_if_below_checkpoint()?;
         let indexed = log.check_not_read_only().and_then(|()| log.rebuild_transaction_indexes(self.now));
         match indexed.and_then(|()| log.restore_producers(self.now)) {
@@ -491,11 +478,12 @@ impl LogLoader {
         if log.gaps && log.active().gap_index.bytes_in_memory() > 0 {
             log.mark_gap_in_active_segment()?;
         }
-        if !self.is_clean {
-            log.include_last_snapshots_in_next_flush(self.flushed_below())?;
+        if let Some(derived_below) = trust.derived_below() {
+            log.include_last_snapshots_in_next_flush(derived_below)?;
         }
         // The index files of a lost segment may be all that tells it from an offset gap.
-        let is_evidence = |base| base >= self.lost_below && log.damage().iter().any(|damage| damage.contains(&base));
+        let is_evidence =
+            |base| !trust.is_in_lost_start(base) && log.damage().iter().any(|damage| damage.contains(&base));
         self.orphans.retain(|(base, _)| !is_evidence(*base));
         self.remove_orphans()
     }
@@ -516,34 +504,22 @@ impl LogLoader {
         Ok(())
     }
 
-    /// Returns the offset below which the checkpointed recovery point vouches for the indexes, the producer snapshots
-    /// and the leader epochs too. After a truncation, the log writes them anew.
-    fn flushed_below(&self) -> Offset {
-        self.truncated_to().map_or(self.recovery_point, |to| to.min(self.recovery_point))
-    }
-
-    /// Returns whether the indexes that a roll at `base` wrote are durable. At the recovery point
-    /// itself they may not be, because the log can have rolled after its last flush.
-    fn is_flushed_past(&self, base: Offset) -> bool {
-        self.is_clean || base < self.flushed_below()
-    }
-
     /// Opens the first `count` segments, which need no scan, and rebuilds their indexes if necessary.
-    fn open_closed(&mut self, bases: &[Offset], count: usize) -> Result<(), LogError> {
+    fn open_closed(&mut self, bases: &[Offset], count: usize, trust: Trust) -> Result<(), LogError> {
         for (at, base) in bases[..count].iter().enumerate() {
             let end_offset = bases[at + 1];
             let mut segment = Segment::open(&self.disk, &self.directory, *base, OpenMode::Existing, self.now)?;
-            if end_offset <= self.lost_below {
+            if trust.is_in_lost_start(*base) {
                 segment.mark_missing(end_offset);
                 self.segments.push(segment);
                 continue;
             }
             let is_open = segment.open_indexes(&self.disk, Some(end_offset), self.gaps)?;
-            if !is_open || !self.is_contiguous(&segment, end_offset)? {
+            if !is_open || !self.is_contiguous(&segment, end_offset, trust)? {
                 runtime::reachable!("log recovery rebuilt an index of a closed segment");
                 tracing::warn!(path = segment.path("index"), "index is missing or corrupt: rebuilding it");
                 segment.rebuild_indexes(self.config.index_interval_bytes)?;
-                if !self.is_contiguous(&segment, end_offset)? {
+                if !self.is_contiguous(&segment, end_offset, trust)? {
                     return Err(segment.corrupt(segment.size, "the segment does not end where the next one starts"));
                 }
                 self.open_transaction_index(&mut segment)?;
@@ -567,11 +543,12 @@ impl LogLoader {
 
     /// Opens the active segment after a clean shutdown, unless its files are inconsistent with one.
     #[mutant("last-batch-is-trusted", self.snapshots.last() == Some(&segment.end_offset) => true)]
-    fn open_last_cleanly(&mut self, base: Offset) -> Result<(), LogError> {
+    fn open_last_cleanly(&mut self, base: Offset, trust: Trust) -> Result<(), LogError> {
         let mut segment = Segment::open(&self.disk, &self.directory, base, OpenMode::Existing, self.now)?;
         // The end offset comes from a header that is not verified. A clean shutdown leaves a producer snapshot there.
         let opened = segment.open_indexes(&self.disk, None, self.gaps)?
-            && (segment.size == 0 && self.synced_end() <= base || self.snapshots.last() == Some(&segment.end_offset));
+            && (segment.size == 0 && trust.required_end() <= base
+                || self.snapshots.last() == Some(&segment.end_offset));
         if opened {
             self.open_transaction_index(&mut segment)?;
             segment.load_transaction_index()?;

@@ -1,7 +1,7 @@
 //! The checks of log recovery that compare a value without a checksum with a second source. The crate's documentation
 //! lists all such values.
 
-use super::{LogLoader, read_if_present};
+use super::{LogLoader, epochs::assign_if_newer, read_if_present, trust::Trust};
 use crate::{
     durability::EPOCHS_FILE,
     error::LogError,
@@ -29,39 +29,62 @@ impl LogLoader {
         Ok(epochs)
     }
 
-    /// Checks that the leader epoch checkpoint covers the first batch. It does not if deleted records return with
-    /// the loss of the log start offset. A leader would take them for records of any older epoch that a follower has.
-    pub(super) fn check_first_epoch(&self, stored: Option<&LeaderEpochs>) -> Result<(), LogError> {
-        let Some(first) = stored.and_then(|stored| stored.entries().first()) else { return Ok(()) };
+    /// Adds the leader epochs of the batches before the first entry of the checkpoint. Deleted records return if a crash
+    /// has kept the new epochs but not the new log start offset. A leader would take them for records of any older epoch that
+    /// a follower has.
+    pub(super) fn restore_first_epochs(&mut self) -> Result<(), LogError> {
+        let Some(&first) = self.epochs.entries().first() else { return Ok(()) };
+        let mut restored = LeaderEpochs::default();
         for segment in self.segments.iter().filter(|segment| segment.size > 0) {
             let start = segment.base_offset.max(self.log_start_offset);
-            if start < first.start_offset
-                && let Some(span) = segment.look_up(start)?.span
-                && span.base_offset < first.start_offset
-                && segment.header(&span)?.leader_epoch.0 >= 0
-            {
-                return Err(corrupt(segment.stem(), 0, "the leader epoch checkpoint lacks the first batch"));
+            if start >= first.start_offset {
+                break;
             }
+            let Some(span) = segment.look_up(start)?.span else { continue };
+            let mut headers = segment.headers(span.position, segment.size);
+            let mut expected = span.base_offset;
+            while expected < first.start_offset
+                && let Some((header, position)) = headers.next()?
+            {
+                let follows = header.base_offset == expected || self.gaps && header.base_offset > expected;
+                if follows && header.base_offset >= first.start_offset {
+                    break;
+                }
+                let previous = restored.latest().map_or(header.leader_epoch, |entry| entry.leader_epoch);
+                if !follows || !(previous..=first.leader_epoch).contains(&header.leader_epoch) {
+                    return Err(corrupt(
+                        segment.stem(),
+                        position,
+                        "a batch before the first leader epoch is out of order",
+                    ));
+                }
+                expected = header.next_offset();
+                assign_if_newer(&mut restored, header.leader_epoch, header.base_offset);
+            }
+        }
+
+        if restored.latest().is_some() {
+            for entry in self.epochs.entries() {
+                assign_if_newer(&mut restored, entry.leader_epoch, entry.start_offset);
+            }
+            self.epochs = restored;
         }
         Ok(())
     }
 
-    /// Checks that the leader epoch checkpoint belongs to the segments that are open, whose batches are not scanned.
-    pub(super) fn check_last_epoch(&self, stored: Option<&LeaderEpochs>) -> Result<(), LogError> {
+    /// Checks that the leader epochs belong to the segments that are open, whose batches are not scanned.
+    pub(super) fn check_last_epoch(&self, has_checkpoint: bool) -> Result<(), LogError> {
         let Some(segment) = self.segments.iter().rfind(|segment| segment.size > 0) else { return Ok(()) };
         let last_batch = self.headers_around(segment.end_offset.plus(-1))?.pop();
-        if let Some(last_batch) = last_batch
-            && let Some(stored) = stored
-            && self.epoch_agrees(&last_batch, stored)
-        {
+        if has_checkpoint && last_batch.is_some_and(|batch| self.epoch_agrees(&batch)) {
             return Ok(());
         }
         Err(corrupt(segment.stem(), segment.size, "the leader epoch checkpoint lacks the last batch"))
     }
 
-    /// Returns whether `stored` lists the batch's leader epoch for its offset, or has no reason to list one.
-    fn epoch_agrees(&self, batch: &BatchHeader, stored: &LeaderEpochs) -> bool {
-        match stored.epoch_for(batch.last_offset()) {
+    /// Returns whether the batch's leader epoch is listed for its offset, or none needs to be.
+    fn epoch_agrees(&self, batch: &BatchHeader) -> bool {
+        match self.epochs.epoch_for(batch.last_offset()) {
             Some(listed) => listed == batch.leader_epoch,
             None => batch.leader_epoch.0 < 0 || batch.last_offset() < self.log_start_offset,
         }
@@ -84,10 +107,10 @@ impl LogLoader {
     /// The gap before the batch is genuine if a producer snapshot or the recovery point is at the batch's end.
     /// It is not if the batch would otherwise end the synced records. Any other gap needs the gap index file that the first
     /// gap in a segment creates, and no snapshot may be where the batch would end without the gap.
-    pub(super) fn is_last_batch_moved(&self, segment: &Segment, header: &BatchHeader) -> bool {
+    pub(super) fn is_last_batch_moved(&self, segment: &Segment, header: &BatchHeader, trust: Trust) -> bool {
         let expected = segment.end_offset;
         let end = header.next_offset();
-        if self.snapshots.contains(&end) || self.recovery_point == end {
+        if self.snapshots.contains(&end) || trust.is_recovery_point(end) {
             return false;
         }
         let count = end.0 - header.base_offset.0;
@@ -96,6 +119,6 @@ impl LogLoader {
         };
         let is_gap_refuted =
             || self.snapshots.contains(&expected.plus(count)) || !self.disk.exists(&segment.path(GAP_INDEX));
-        may_be_moved_from(self.synced_end().plus(-count)) || may_be_moved_from(expected) && is_gap_refuted()
+        may_be_moved_from(trust.required_end().plus(-count)) || may_be_moved_from(expected) && is_gap_refuted()
     }
 }

@@ -13,12 +13,12 @@ use runtime::disk::OpenMode;
 
 impl LogLoader {
     /// Creates an empty segment in place of missing ones at the start of the log. It has no indexes, unlike one that has
-    /// rolled, so later starts do not take it for a torn write.
+    /// rolled, so later starts do not take it for a torn write. Returns the end of the missing segments.
     pub(super) fn find_missing_start(
         &mut self,
         bases: &mut Vec<Offset>,
         epochs: Option<&LeaderEpochs>,
-    ) -> Result<(), LogError> {
+    ) -> Result<Option<Offset>, LogError> {
         let start = self.expected_start(bases, epochs);
         if bases.first().is_none_or(|first| start.is_some_and(|start| start < *first)) {
             let base = start.unwrap_or(Offset::ZERO);
@@ -30,15 +30,14 @@ impl LogLoader {
             bases.insert(0, base);
             self.dir_changed = true;
         }
-        let [first, second, ..] = bases[..] else { return Ok(()) };
+        let [first, second, ..] = bases[..] else { return Ok(None) };
         let stem = stem(&self.directory, first);
         let has_index = ["index", "timeindex"].iter().any(|suffix| self.disk.exists(&format!("{stem}.{suffix}")));
         if !has_index && Segment::open(&self.disk, &self.directory, first, OpenMode::Existing, self.now)?.size == 0 {
             tracing::warn!(directory = self.directory, below = %second, "the first segments of the log are missing");
-            self.lost_below = second;
-            self.synced_below = self.synced_below.max(second);
+            return Ok(Some(second));
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Returns where the log should start: at its first leader epoch or its checkpointed start offset, whichever is later.

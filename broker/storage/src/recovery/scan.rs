@@ -14,6 +14,7 @@
 use super::{
     LogLoader,
     epochs::{assign_epochs_in_gap, assign_if_newer},
+    trust::Trust,
 };
 use crate::{
     error::LogError,
@@ -46,7 +47,12 @@ struct Skipped {
 
 impl LogLoader {
     /// Verifies the given segments batch by batch, up to the first torn write.
-    pub(super) fn scan(&mut self, bases: &[Offset], stored: Option<&LeaderEpochs>) -> Result<(), LogError> {
+    pub(super) fn scan(
+        &mut self,
+        bases: &[Offset],
+        stored: Option<&LeaderEpochs>,
+        trust: Trust,
+    ) -> Result<(), LogError> {
         let Some(&first) = bases.first() else { return Ok(()) };
         // The leader epochs of the scanned range are rebuilt from its batches, and from the checkpoint where it has none.
         self.epochs.truncate_from_end(if self.segments.is_empty() { Offset::ZERO } else { first });
@@ -55,8 +61,8 @@ impl LogLoader {
             let next = bases.get(at + 1).copied();
             let mut segment = Segment::open(&self.disk, &self.directory, *base, OpenMode::Existing, self.now)?;
             let size = segment.size;
-            let is_torn = self.scan_segment(&mut segment, next, stored, &mut skipped)?;
-            if !is_torn && !segment.damage.is_empty() && self.has_stored_state(&segment, next) {
+            let is_torn = self.scan_segment(&mut segment, next, stored, trust, &mut skipped)?;
+            if !is_torn && !segment.damage.is_empty() && self.has_stored_state(&segment, next, trust) {
                 self.open_transaction_index(&mut segment)?;
             } else {
                 // Nothing that is derived depends on lost segments at the start, as it does not on deleted ones.
@@ -89,8 +95,8 @@ impl LogLoader {
     /// Returns whether the stored transaction index and producer snapshot can stand in for the damaged batches of a
     /// segment, which the one at `next` follows. They were synced with it, unless the log was read-only. No index is
     /// needed if no intact batch lacks its marker: a scan that includes a synced segment has seen all earlier ones.
-    fn has_stored_state(&self, segment: &Segment, next: Option<Offset>) -> bool {
-        next.is_some_and(|next| next <= self.synced_below)
+    fn has_stored_state(&self, segment: &Segment, next: Option<Offset>, trust: Trust) -> bool {
+        next.is_some_and(|next| trust.is_synced_up_to(next))
             && !self.has(Marker::Unrecovered)
             && (self.in_transaction.is_empty() || self.transaction_indexes.contains(&segment.base_offset))
     }
@@ -99,27 +105,22 @@ impl LogLoader {
     /// it contains an orphaned index file, which indicates a lost segment. Above the recovery point, where data may never
     /// have been durable, the gap index must confirm it.
     #[mutant("lost-data-as-compaction-gap", is_genuine => true)]
-    pub(super) fn is_contiguous(&self, previous: &Segment, base: Offset) -> Result<bool, LogError> {
+    pub(super) fn is_contiguous(&self, previous: &Segment, base: Offset, trust: Trust) -> Result<bool, LogError> {
         let end = previous.end_offset;
         let stem = previous.stem();
         // Kafka does not delete gregor's own files when it deletes a segment.
         let is_lost = |(index_base, path): &(Offset, String)| {
             (end..base).contains(index_base) && !path.ends_with(GAP_INDEX) && !path.ends_with(TXN_CHECKSUM)
         };
-        if base <= end.max(self.lost_below) || !self.gaps || self.orphans.iter().any(is_lost) {
+        if base <= end || trust.is_in_lost_start(previous.base_offset) || !self.gaps || self.orphans.iter().any(is_lost)
+        {
             return Ok(base == end);
         }
         let is_wide = base.0 - end.0 > SEGMENT_GAP_MIN;
-        let is_genuine = (self.is_from_kafka || is_wide) && base <= self.synced_below
+        let is_genuine = (self.is_from_kafka || is_wide) && trust.is_synced_up_to(base)
             || is_wide
                 && GapIndex::open(&self.disk, stem)?.ends_with(stem, previous.gap_index.last_batch_checksum())?;
         Ok(is_genuine)
-    }
-
-    /// Returns the offset up to which the log is known to have had synced records. A clean shutdown leaves a producer
-    /// snapshot there.
-    pub(super) fn synced_end(&self) -> Offset {
-        if self.is_clean { self.snapshots.last().copied().unwrap_or(Offset::ZERO) } else { self.synced_below }
     }
 
     fn scanner(
@@ -127,6 +128,7 @@ impl LogLoader {
         segment: &Segment,
         next: Option<Offset>,
         stored: Option<&LeaderEpochs>,
+        trust: Trust,
     ) -> Result<SegmentScanner, LogError> {
         let gap_entries = if self.gaps {
             GapIndex::open(&self.disk, segment.stem())?.entries(segment.stem(), 0..segment.size)?
@@ -144,7 +146,7 @@ impl LogLoader {
             epochs: stored.cloned().unwrap_or_default(),
             are_epochs_current: false,
             known: Vec::new(),
-            synced_below: self.synced_below,
+            synced_below: trust.synced_below().unwrap_or(Offset(i64::MAX)),
             following: next.map(|next| self.first_header(next)).transpose()?.flatten(),
         };
         Ok(SegmentScanner::new(segment.file.clone(), segment.size, facts))
@@ -156,16 +158,17 @@ impl LogLoader {
     }
 
     /// Indexes a segment's intact batches and records its damage. Returns whether a torn write ends the log there.
-    #[mutant("last-batch-is-trusted", self.is_last_batch_moved(segment, header) => false)]
-    #[mutant("damage-is-cut", damage.offsets.start >= self.torn_from => true)]
+    #[mutant("last-batch-is-trusted", self.is_last_batch_moved(segment, header, trust) => false)]
+    #[mutant("damage-is-cut", trust.may_be_torn(damage.offsets.start) => true)]
     fn scan_segment(
         &mut self,
         segment: &mut Segment,
         next: Option<Offset>,
         stored: Option<&LeaderEpochs>,
+        trust: Trust,
         skipped: &mut Skipped,
     ) -> Result<bool, LogError> {
-        let mut scanner = self.scanner(segment, next, stored)?;
+        let mut scanner = self.scanner(segment, next, stored, trust)?;
         let size = segment.size;
         let path = segment.path("log");
         let failed = |error| LogError::io("read", &path, error);
@@ -178,12 +181,12 @@ impl LogLoader {
                 positions: segment.size..size,
             };
             let is_complete = || match next {
-                Some(next) => self.is_contiguous(segment, next),
-                None => Ok(self.synced_end() <= segment.end_offset),
+                Some(next) => self.is_contiguous(segment, next, trust),
+                None => Ok(trust.required_end() <= segment.end_offset),
             };
             let is_moved = |header: &BatchHeader| {
                 let is_last = next.is_none() && segment.size + header.size() as u64 == size;
-                is_last && self.is_last_batch_moved(segment, header)
+                is_last && self.is_last_batch_moved(segment, header, trust)
             };
             let (mut damage, reason) = match scanner.next().map_err(failed)? {
                 None if is_complete()? => break false,
@@ -195,7 +198,7 @@ impl LogLoader {
                 Some(Found::Batch(header)) => {
                     // After a failed fsync, the kernel still serves the pages from its cache but has marked them
                     // clean (Rebello et al., 2020).
-                    if header.next_offset() > self.synced_below {
+                    if !trust.is_synced_up_to(header.next_offset()) {
                         let batch = scanner.bytes(segment.size..segment.size + header.size() as u64).map_err(failed)?;
                         segment
                             .file
@@ -203,7 +206,7 @@ impl LogLoader {
                             .map_err(|error| LogError::io("write", &path, error))?;
                         is_rewritten = true;
                     }
-                    self.add_batch(segment, &header, stored, skipped);
+                    self.add_batch(segment, &header, stored, trust, skipped);
                     continue;
                 }
             };
@@ -212,9 +215,9 @@ impl LogLoader {
             }
             let ends_log = next.is_none() && damage.positions.end == size;
             if ends_log {
-                damage.offsets.end = self.synced_end();
+                damage.offsets.end = trust.required_end();
             }
-            let is_unsynced = damage.offsets.start >= self.torn_from;
+            let is_unsynced = trust.may_be_torn(damage.offsets.start);
             if is_unsynced || ends_log && damage.offsets.is_empty() {
                 tracing::warn!(path, position = segment.size, reason, "log recovery found a torn write");
                 break true;
@@ -222,7 +225,7 @@ impl LogLoader {
             tracing::error!(path, position = segment.size, reason, "log corruption detected");
             let epoch = scanner.only_batch(&damage).map_err(failed)?.map(|header| header.leader_epoch);
             skipped.may_start_epoch |= epoch.is_none() || epoch != self.epochs.latest().map(|entry| entry.leader_epoch);
-            self.hides_tail = ends_log && !self.is_clean && epoch.is_none() && !damage.positions.is_empty();
+            self.hides_tail = ends_log && !trust.is_clean() && epoch.is_none() && !damage.positions.is_empty();
             segment.push_damage(damage);
         };
         if let (Ok(written_at), true) = (written_at, is_rewritten) {
@@ -237,10 +240,12 @@ impl LogLoader {
         segment: &mut Segment,
         header: &BatchHeader,
         stored: Option<&LeaderEpochs>,
+        trust: Trust,
         skipped: &mut Skipped,
     ) {
         if skipped.from < header.base_offset {
-            let flushed_below = self.flushed_below();
+            // After a clean shutdown the scan runs only because a file has proved wrong.
+            let flushed_below = trust.derived_below().unwrap_or(Offset::ZERO);
             assign_epochs_in_gap(
                 &mut self.epochs,
                 (stored, flushed_below),
