@@ -7,7 +7,7 @@ use crate::partition::Partition;
 use crate::replica_manager::{DirectoryDescription, ReplicaManager};
 use crate::replication::catch_up::{CatchUp, CatchUpState};
 use futures_util::future::join_all;
-use metadata::config::{Properties, broker_keys};
+use metadata::config::{Properties, broker_keys, topic_keys};
 use protocol::internal::{ConditionSeverity, DirectoryState, NodeCondition};
 use protocol::wording::counted;
 use socket_server::conditions::{self, ControllerConditions};
@@ -38,6 +38,7 @@ impl ConditionSources<'_> {
 
         found.extend(directories.iter().flat_map(|directory| directory.conditions(&node)));
         found.extend(self.of_replicas(&node));
+        found.extend(self.of_missing_logs(&node));
         found.extend(self.of_settings(&node));
         // A listener and the logins to it refuse the same stores.
         found.sort();
@@ -79,7 +80,37 @@ impl ConditionSources<'_> {
             );
             found.push(NodeCondition::new(ConditionSeverity::Warning, "log_uncleanable", message));
         }
+
+        // Where the topic itself disables copies, its local retention is the total one.
+        let image = self.partitions.context().image.get();
+        let waits_for_copy = |partition: &Arc<Partition>| {
+            image.configs.of_topic(partition.topic(), topic_keys::REMOTE_LOG_COPY_DISABLE) != Some(true)
+                && partition.lock_unless_stalled().is_ok_and(|replica| {
+                    let log = replica.log();
+                    log.config().tiering.is_some_and(|tiering| !tiering.copies) && log.segment_count() > 1
+                })
+        };
+        if let Some(names) = names_where(&replicas, waits_for_copy) {
+            let message = format!(
+                "{node} keeps the closed segments of {names} beyond their local retention, so the disk fills up: remove \
+                 gregor.remote.log.copy.disable"
+            );
+            found.push(NodeCondition::new(ConditionSeverity::Warning, "remote_copy_paused", message));
+        }
         found
+    }
+
+    /// The metadata shows such a partition with a leader.
+    fn of_missing_logs(&self, node: &str) -> Option<NodeCondition> {
+        let context = self.partitions.context();
+        let image = context.image.get();
+        let mut led = self.partitions.without_log().into_iter().filter_map(|tp| {
+            image.partition(tp).filter(|state| state.leader == Some(context.local))?;
+            Some(format!("{}-{}", image.topic(tp.topic_id)?.name, tp.partition))
+        });
+        let names = with_others(led.next()?, led.count());
+        let message = format!("{node} leads {names}, but cannot open or create the log: its own log has the cause");
+        Some(NodeCondition::new(ConditionSeverity::Unavailable, "leader_without_log", message))
     }
 
     fn of_settings(&self, node: &str) -> Vec<NodeCondition> {
@@ -118,9 +149,9 @@ async fn directory_state(directory: DirectoryDescription) -> DirectoryState {
 fn names_where(replicas: &[Arc<Partition>], matches: impl Fn(&Arc<Partition>) -> bool) -> Option<String> {
     let mut matching = replicas.iter().filter(|partition| matches(partition));
     let first = matching.next()?;
-    let name = format!("{}-{}", first.topic(), first.id().partition);
-    Some(match matching.count() {
-        0 => name,
-        others => format!("{name} and {}", counted(others, "more partition")),
-    })
+    Some(with_others(format!("{}-{}", first.topic(), first.id().partition), matching.count()))
+}
+
+fn with_others(name: String, others: usize) -> String {
+    if others == 0 { name } else { format!("{name} and {}", counted(others, "more partition")) }
 }

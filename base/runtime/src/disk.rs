@@ -147,6 +147,11 @@ fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(directory, _)| directory)
 }
 
+/// Returns whether an error says that the disk is full, or that a quota is exceeded.
+pub fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 impl Disk {
     /// Returns a disk rooted at a host directory, which is created with its parents if it is missing.
     ///
@@ -350,6 +355,16 @@ impl Disk {
             Backend::Real(real) => real.call_at(path, |_| real.reserve(path, bytes)),
             #[cfg(feature = "simulation")]
             Backend::Simulated(_) => Ok(()),
+        }
+    }
+
+    /// Returns whether `bytes` can be allocated, which also finds a quota that [`Self::space`] does not show. The bytes are
+    /// taken for a moment. Returns `true` on a simulated disk, and if the file system cannot preallocate.
+    pub fn can_allocate(&self, bytes: u64) -> bool {
+        match &self.0 {
+            Backend::Real(real) => real.can_allocate(bytes),
+            #[cfg(feature = "simulation")]
+            Backend::Simulated(_) => true,
         }
     }
 

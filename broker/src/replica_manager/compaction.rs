@@ -128,6 +128,10 @@ impl ReplicaManager {
                 tracing::debug!(partition = %tp, topic = %partition.topic(), "log compaction aborted: log changed");
                 ControlFlow::Break(())
             }
+            Err(error) if !self.get(tp).is_some_and(|hosted| Arc::ptr_eq(&hosted, &partition)) => {
+                tracing::debug!(partition = %tp, topic = %partition.topic(), %error, "log compaction aborted: log removed");
+                ControlFlow::Break(())
+            }
             // The log has moved, or the disk has no room for the cleaned segment. The next round retries.
             Err(CleanError::Log(error)) if partition.directory() != directory || error.is_disk_full() => {
                 tracing::warn!(partition = %tp, topic = %partition.topic(), %error, "log compaction postponed");

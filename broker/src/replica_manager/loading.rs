@@ -334,7 +334,8 @@ async fn open_directory(
     let creations = Semaphore::new(disk.commit_concurrency());
     let ignores_case = directory::ignores_case(&disk);
     let origins = LogOrigins::read(&disk, checkpoints.topic_ids.clone());
-    let started_nearly_full = directory::is_nearly_full(&disk);
+    let is_near_quota = directory::is_near_quota(&disk);
+    let started_nearly_full = is_near_quota || directory::is_nearly_full(&disk);
     let directory = LogDirectory {
         disk,
         id,
@@ -343,6 +344,7 @@ async fn open_directory(
         failed: AtomicBool::new(false),
         has_io_error: AtomicBool::new(false),
         has_run_out_of_space: AtomicBool::new(false),
+        is_near_quota: AtomicBool::new(is_near_quota),
         is_nearly_full: AtomicBool::new(false),
         has_stale_checkpoint: AtomicBool::new(false),
         strays: AtomicUsize::new(0),
@@ -390,7 +392,8 @@ async fn load_logs(
     let directory_sync = if shares_sync { DirectorySync::ByCaller } else { DirectorySync::ByRecovery };
     for (name, kind) in subdirectories {
         match kind {
-            SubdirectoryKind::Log { topic, .. } if topic == METADATA_LOG || directory::is_without_log(disk, &name) => {}
+            SubdirectoryKind::Log { topic, .. } if topic == METADATA_LOG => {}
+            SubdirectoryKind::Log { .. } if directory::is_without_log(disk, &name) => remove_if_unfinished(disk, &name),
             SubdirectoryKind::Log { topic, partition } => {
                 let recovery_point = checkpoints.recovery_points.get(&topic, partition).unwrap_or(Offset::ZERO);
                 let recovery = opened.recovery_mode(&name, recovery_point);
@@ -456,6 +459,19 @@ async fn load_logs(
         corrupt_logs.extend(incomplete_logs(&local_logs, &checkpoints.recovery_points, &opened.moved_away));
     }
     Ok(corrupt_logs)
+}
+
+/// Removes a directory without a log if it has only the files of an interrupted creation: the log may have been created
+/// in another log directory since. An empty one stays, because an operator may have prepared it on another disk.
+fn remove_if_unfinished(disk: &Disk, name: &str) {
+    let is_of_creation = |file: &str| file == "00000000000000000000.log" || file == "partition.metadata.tmp";
+    let entries = disk.list(name).unwrap_or_default();
+    if !entries.is_empty()
+        && entries.iter().all(|entry| is_of_creation(&entry.name))
+        && let Err(error) = directory::remove(disk, name)
+    {
+        tracing::warn!(%error, "failed to remove the directory of a log that was never created");
+    }
 }
 
 /// Stores the end of each log that has lost records as its high watermark. If all replicas have lost them, new records

@@ -509,7 +509,11 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
             return FetchStep::InsideBatch(base_offset);
         }
         replica.append_as_follower(sent, &leader_data).map_err(|error| {
-            if !matches!(error, FollowerAppendError::Rebuilding) {
+            // A log that is being rebuilt, or is frozen for a move, takes the records with a later fetch.
+            if !matches!(
+                error,
+                FollowerAppendError::Rebuilding | FollowerAppendError::Log(storage::LogError::SyncPending { .. })
+            ) {
                 tracing::warn!(partition = %partition.id(), %error, "follower failed to append fetched records");
             }
             error.error_code()

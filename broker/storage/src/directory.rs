@@ -213,6 +213,13 @@ pub fn has_room(disk: &Disk, bytes: u64) -> bool {
     })
 }
 
+/// Whether a quota leaves no room for the reserve and ordinary writes, although the disk has free space. The test takes
+/// that room for a moment, so call it rarely. It is left out while there is a reserve: no write has failed since.
+pub fn is_near_quota(disk: &Disk) -> bool {
+    let bytes = RESERVE_BYTES + NEARLY_FULL_BYTES.0;
+    !disk.exists(RESERVE) && has_room(disk, RESERVE_BYTES) && !disk.can_allocate(bytes)
+}
+
 /// Reserves space for a later start on a full disk, if there is ample free space and no reserve yet.
 pub fn create_reserve(disk: &Disk) {
     let has_plenty = disk.space().is_ok_and(|space| space.usable_bytes / RESERVE_MIN_FREE_FACTOR > RESERVE_BYTES);

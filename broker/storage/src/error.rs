@@ -121,12 +121,7 @@ impl LogError {
 
     /// Whether the disk is full or a quota is exceeded.
     pub fn is_disk_full(&self) -> bool {
-        match self {
-            Self::Io { source, .. } => {
-                matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-            }
-            _ => false,
-        }
+        matches!(self, Self::Io { source, .. } if runtime::disk::is_out_of_space(source))
     }
 
     /// Whether stored data is corrupt although the disk works. This log needs repair, but the others in its log

@@ -226,7 +226,23 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
         Ok(rest) => Some(to.components().chain(rest.components()).collect()),
         Err(_) => (!path.starts_with(to)).then(|| path.to_owned()),
     };
-    change_names(&[from, to], new_path, || fs::rename(from, to))
+    change_names(&[from, to], new_path, || match fs::rename(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices && from.is_dir() => move_entries(from, to),
+        renamed => renamed,
+    })
+}
+
+/// Renames a directory entry by entry, because overlayfs refuses to rename one of a lower layer, as in a container image.
+/// The order is that of the names, so a log that a crash leaves half moved still has its `partition.metadata`.
+fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
+    let mut names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    names.sort();
+    fs::create_dir_all(to)?;
+    for name in names {
+        fs::rename(from.join(&name), to.join(&name))?;
+    }
+    fs::File::open(to)?.sync_all()?;
+    fs::remove_dir(from)
 }
 
 /// Removes a file or a directory by calling `removal`. Handles of the removed files stay readable.
@@ -268,6 +284,18 @@ mod tests {
         pub(crate) fn evict(&self) -> bool {
             self.release(false).map(|close| close()).is_some()
         }
+    }
+
+    #[test]
+    fn directory_moves_entry_by_entry() {
+        let root = tempfile::tempdir().unwrap();
+        let from = root.path().join("t-0");
+        let to = root.path().join("t-0-delete");
+        fs::create_dir(&from).unwrap();
+        fs::write(from.join("a"), "text").unwrap();
+        move_entries(&from, &to).unwrap();
+        assert_eq!(fs::read_to_string(to.join("a")).unwrap(), "text");
+        assert!(!from.exists());
     }
 
     #[test]

@@ -27,6 +27,8 @@ const READ_OVERDUE_AFTER: Duration = Duration::from_secs(1);
 const BATCH_WAIT_MAX: Duration = Duration::from_millis(250);
 /// The file with which the monitor tests a disk. It exists only for a moment.
 const PROBE_FILE: &str = ".probe";
+/// The file that tests for free space. Its name is removed before it takes any.
+const SPACE_PROBE_FILE: &str = ".space-probe";
 /// The size of the buffer used to read a range into the page cache.
 const LOAD_BUFFER_BYTES: u64 = 256 << 10;
 
@@ -253,7 +255,10 @@ impl RealDisk {
         for entry in retry_while_busy(|| fs::read_dir(self.resolve(path)))? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            entries.push(DirEntry { name, is_directory: entry.file_type()?.is_dir() });
+            let file_type = entry.file_type()?;
+            // Operators move a partition to another disk and leave a link, which Kafka follows.
+            let is_directory = file_type.is_dir() || file_type.is_symlink() && entry.path().is_dir();
+            entries.push(DirEntry { name, is_directory });
         }
         entries.sort();
         Ok(entries)
@@ -283,6 +288,16 @@ impl RealDisk {
             fs::remove_file(&path)?;
         }
         Ok(reserved?)
+    }
+
+    pub fn can_allocate(&self, bytes: u64) -> bool {
+        let allocate = || -> io::Result<()> {
+            let path = self.resolve(SPACE_PROBE_FILE);
+            let file = fs::File::create(&path)?;
+            fs::remove_file(&path)?;
+            Ok(rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes)?)
+        };
+        !allocate().is_err_and(|error| super::is_out_of_space(&error))
     }
 
     pub fn lock(&self, path: &str) -> io::Result<fs::File> {
@@ -529,6 +544,24 @@ mod tests {
                 output = disk.run(DiskWork::Lookup, || 7) => assert_eq!(output.unwrap(), 7),
             }
         });
+    }
+
+    #[test]
+    fn list_follows_link_to_directory() {
+        let root = tempfile::tempdir().unwrap();
+        let elsewhere = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink(elsewhere.path(), root.path().join("orders-0")).unwrap();
+        std::os::unix::fs::symlink(elsewhere.path().join("missing"), root.path().join("orders-1")).unwrap();
+        let entries = RealDisk::new(root.path().to_owned()).list("").unwrap();
+        assert_eq!(entries.iter().map(|entry| entry.is_directory).collect::<Vec<_>>(), [true, false]);
+    }
+
+    #[test]
+    fn test_for_space_leaves_no_file() {
+        let root = tempfile::tempdir().unwrap();
+        let disk = RealDisk::new(root.path().to_owned());
+        assert!(disk.can_allocate(4_096));
+        assert_eq!(disk.list("").unwrap(), []);
     }
 
     #[test]

@@ -93,9 +93,10 @@ impl Replica {
     ///
     /// # Errors
     /// See [`DeleteRecordsError`]. No records are deleted in that case.
-    #[mutant("compacted-topic-deletes-records", self.log.config().deletes => true)]
+    #[mutant("compacted-topic-deletes-records", is_only_compacted => false)]
     pub fn delete_records(&mut self, before: Option<Offset>) -> Result<DelayedDeleteRecords, DeleteRecordsError> {
-        if self.state.is_leader() && !self.log.config().deletes {
+        let is_only_compacted = self.log.config().compacts && !self.log.config().deletes;
+        if self.state.is_leader() && is_only_compacted {
             return Err(DeleteRecordsError::Compacted);
         }
         let before = self.state.check_deletion(before)?;

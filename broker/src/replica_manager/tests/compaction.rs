@@ -594,6 +594,21 @@ fn cleaner_reports_uncleanable_log_and_does_not_retry() {
 }
 
 #[test]
+fn only_compacted_topic_refuses_to_delete_records() {
+    for (policy, deletes) in [("compact", false), ("compact,delete", true), ("delete", true), ("", true)] {
+        run(move || async move {
+            let mut fixture = Fixture::registered().await;
+            let resource = ConfigResource::Topic("orders".to_owned());
+            let value = Some(policy.to_owned());
+            fixture.publish(&[Record::Config { resource, name: "cleanup.policy".to_owned(), value }]);
+            fixture.create_named(1, "orders", 1);
+            let partition = fixture.await_leader(1).await;
+            assert_eq!(partition.locked().delete_records(None).is_ok(), deletes, "{policy:?}");
+        });
+    }
+}
+
+#[test]
 fn cleaner_reports_recopy_percent_after_compaction() {
     run(|| async {
         let (fixture, partition) = compacted(1).await;

@@ -29,6 +29,22 @@ fn load_leaves_directories_of_others_unchanged() {
 }
 
 #[test]
+fn load_removes_directory_of_interrupted_creation_but_not_an_empty_one() {
+    run(|| async {
+        let mut fixture = Fixture::new();
+        let disk = Disk::simulated(fixture.disk.clone());
+        disk.create_directory("orders-0").unwrap();
+        disk.open("orders-0/00000000000000000000.log", OpenMode::CreateNew).unwrap();
+        disk.create_directory("orders-1").unwrap();
+
+        fixture.start().await;
+
+        assert!(!disk.exists("orders-0"));
+        assert!(disk.exists("orders-1"));
+    });
+}
+
+#[test]
 fn load_syncs_each_directory_when_many_logs_are_recovered() {
     run(|| async {
         let topics = 1..=crate::replica_manager::loading::SHARED_SYNC_LOGS_MIN as u128;

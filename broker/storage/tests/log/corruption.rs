@@ -438,6 +438,25 @@ fn deleted_records_return_with_their_leader_epochs_when_log_start_offset_is_lost
 }
 
 #[test]
+fn recovery_verifies_no_closed_segment_when_only_log_start_offset_is_lost() {
+    simulated(1, move |disk, device| async move {
+        write_log(&disk).await;
+        let mut log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("log should open");
+        log.set_log_start_offset(Offset(12)).expect("disk is healthy");
+        log.close().expect("disk is healthy").await.expect("disk is healthy");
+        // Only a verification finds a flipped bit in a record.
+        let second = &segments(&device)[1];
+        let position = device.written(second).expect("file should exist").len() as u64 - 1;
+        assert!(device.corrupt(second, FileCorruption::FlipBit { position, bit: 0 }));
+
+        let log = open(&disk, tiny_config(), RecoveryMode::Clean).await.expect("log should open");
+
+        assert!(!log.is_damaged());
+        assert_eq!(log.end_offset_for(LeaderEpoch(0)).map(|end| end.end_offset), Some(Offset(10)));
+    });
+}
+
+#[test]
 fn missing_first_segment_is_damage_unless_log_start_offset_has_passed_it() {
     for (start, lost) in [(0, 0..14), (4, 4..14), (14, 0..0)] {
         simulated(1, move |disk, device| async move {

@@ -110,7 +110,7 @@ impl ServerArgs {
         let Err(stop_reason) = served else { return Ok(ExitCode::SUCCESS) };
         // Ignore failed mounts: they never report free space, and the node starts without them.
         let directories: Vec<PathBuf> =
-            directories.into_iter().filter(|directory| usable_bytes(directory).is_some()).collect();
+            directories.into_iter().filter(|directory| has_space(directory, FULL_BYTES).is_some()).collect();
         match first_full_directory(&directories) {
             Some(directory) => restart_when_space_is_available(&stop_reason, directory, &directories),
             None => Err(stop_reason),
@@ -127,12 +127,14 @@ impl ServerArgs {
 
 /// Returns the first directory whose disk is full.
 fn first_full_directory(directories: &[PathBuf]) -> Option<&PathBuf> {
-    directories.iter().find(|directory| usable_bytes(directory).is_some_and(|bytes| bytes < FULL_BYTES))
+    directories.iter().find(|directory| has_space(directory, FULL_BYTES) == Some(false))
 }
 
-/// Returns the usable bytes in a directory, or `None` if they cannot be determined.
-fn usable_bytes(directory: &Path) -> Option<u64> {
-    Some(Disk::real_unchecked(directory).space().ok()?.usable_bytes)
+/// Returns whether `bytes` can be written in a directory, or `None` if that cannot be determined. A quota may not show in
+/// the free space.
+fn has_space(directory: &Path, bytes: u64) -> Option<bool> {
+    let disk = Disk::real_unchecked(directory);
+    Some(disk.space().ok()?.usable_bytes >= bytes && disk.can_allocate(bytes))
 }
 
 /// Restarts a node that stopped on a full disk. This is safe because the node acknowledged nothing that it did not
@@ -158,10 +160,7 @@ fn restart_when_space_is_available(
                 stop_reason = task::termination_requested() => return stop_reason.map(|()| true),
                 () = time::sleep(SPACE_CHECK_INTERVAL) => {}
             }
-            if directories
-                .iter()
-                .all(|directory| usable_bytes(directory).is_some_and(|bytes| bytes >= RESTART_FREE_BYTES))
-            {
+            if directories.iter().all(|directory| has_space(directory, RESTART_FREE_BYTES) == Some(true)) {
                 return Ok(false);
             }
         }

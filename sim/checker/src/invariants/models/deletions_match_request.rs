@@ -5,7 +5,7 @@
 //! |---|---|
 //! | The topic is internal | `INVALID_TOPIC_EXCEPTION` |
 //! | The replica does not lead | `NOT_LEADER_OR_FOLLOWER` |
-//! | `cleanup.policy` lacks `delete` | `POLICY_VIOLATION` |
+//! | `cleanup.policy` is only `compact` | `POLICY_VIOLATION` |
 //! | The offset is below -1, or above the high watermark | `OFFSET_OUT_OF_RANGE` |
 //! | Otherwise | The log starts at the offset, or for -1 at the high watermark, unless it starts later already |
 //!
@@ -74,7 +74,7 @@ impl Deletion {
             policies = vec![vec!["delete".into()], vec!["compact".into()]];
         }
         for policy in policies {
-            if !policy.iter().any(|name| name == "delete") {
+            if !policy.is_empty() && policy.iter().all(|name| name == "compact") {
                 deletion.errors.push(ErrorCode::PolicyViolation);
             } else if offset < Offset::ZERO || offset > log.high_watermark() {
                 deletion.errors.push(ErrorCode::OffsetOutOfRange);

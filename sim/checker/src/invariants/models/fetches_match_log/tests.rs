@@ -161,6 +161,18 @@ fn session_omits_only_unchanged_partition_and_takes_each_epoch_once() {
 }
 
 #[test]
+fn session_is_read_again_when_its_terms_change() {
+    let first = request(at(3)).with_session_epoch(0);
+    let session = || log().serve(1, exchange(&first, vec![entry(&[])]));
+    let next = FetchRequest::default().with_session_id(SESSION).with_session_epoch(1);
+    assert_eq!(session().serve(1, exchange(&next, vec![])).verdict, Ok(()));
+
+    // A follower may read the fourth batch, which is not committed.
+    let as_follower = next.with_replica_id(WireBrokerId(2));
+    assert_eq!(session().serve(1, exchange(&as_follower, vec![entry(&[3])])).verdict, Ok(()));
+}
+
+#[test]
 fn follower_is_put_off_only_briefly() {
     let empty = || exchange(&request(at(3)).with_replica_id(WireBrokerId(2)), vec![entry(&[])]);
     let after = |count| (0..count).fold(log(), |fixture, _| fixture.wait(1).serve(1, empty())).verdict;
