@@ -91,12 +91,12 @@ pub fn all() -> impl Iterator<Item = &'static Mutant> {
     .flatten()
 }
 
-/// Returns the hand-written mutant with this name.
+/// Returns the mutant with this name.
 pub fn find(name: &str) -> Option<&'static Mutant> {
     all().find(|mutant| mutant.name == name)
 }
 
-/// Returns `names` if it is the name of a hand-written mutant, the id of an automatic one, or several of these with
+/// Returns `names` if it is the name of a mutant, the id of an automatic one, or several of these with
 /// commas between them.
 ///
 /// # Errors

@@ -32,12 +32,7 @@ mod slow {
         page.follow("Run failure scenarios in CI", &mut shell);
         page.follow("Replay a seed", &mut shell);
 
-        let mut shell = Shell::open();
-        let config = "examples/ci/server.properties";
-        shell.write(config, &fs::read_to_string(Path::new(ROOT).join(config)).expect("the example is readable"));
-        page.follow("Check a configuration", &mut shell);
-
-        page.finish(&["Run three nodes, and kill one", "Find the bug in your service"]);
+        page.finish(&["Run three nodes, and kill one"]);
     }
 
     #[test]

@@ -28,7 +28,7 @@ const MARKS: [u32; 4] = [10, 25, 50, 100];
     after_help = "Examples:\n  make score\n  make score ARGS='tuning --cpu 5m'\n  gregor sim selftest score named"
 )]
 pub struct ScoreArgs {
-    /// `tuning` or `held-out` for a half of the benchmark's automatic mutants, `named` for all hand-written ones, or
+    /// `tuning` or `held-out` for a half of the benchmark's automatic mutants, `named` for all that have a name, or
     /// mutants with commas between them
     #[arg(default_value = HELD_OUT)]
     mutants: String,
