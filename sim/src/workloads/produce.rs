@@ -15,7 +15,7 @@ use history::clients::{PendingOperations, emit_failure, tagged_record, with_topi
 use protocol::ids::{PartitionIndex, WallMillis};
 use runtime::{observe, rand, task, time};
 use scenario::ProduceWorkload;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// The number of different timestamps within a `timestamp_spread`.
 const TIMESTAMP_STEPS: u64 = 50;
@@ -67,6 +67,7 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ProduceW
     let silence = workload.silence.0;
     let mut sends_since = time::now();
     let mut pace = spec.rates.as_ref().map(|rates| ChangingPace { rates, usual: traffic.rate_per_s, previous: None });
+    let unreported = Arc::new(());
     for operation in 0..traffic.records.unwrap_or(u64::MAX) {
         if let Some(pace) = &mut pace {
             pace.next_send(&spec.signals).await;
@@ -97,7 +98,12 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ProduceW
         match producer.enqueue(&workload.topic, Some(partition), record).await {
             Ok(delivery) if workload.waits => await_outcome(to, tag, is_acks_all, delivery, pending.clone()).await,
             Ok(delivery) => {
-                task::spawn("delivery", await_outcome(to, tag, is_acks_all, delivery, pending.clone()));
+                let outcome = await_outcome(to, tag, is_acks_all, delivery, pending.clone());
+                let unreported = unreported.clone();
+                task::spawn("delivery", async move {
+                    outcome.await;
+                    drop(unreported);
+                });
             }
             Err(error) => {
                 pending.complete(tag);
@@ -115,8 +121,14 @@ pub(super) async fn run(cluster: Cluster, spec: &ClientSpec, workload: &ProduceW
         Some(timeout) => producer.close(timeout).await,
         None => producer.flush().await,
     }
-    // Let the spawned tasks report the last outcomes: they are cancelled when this program ends.
-    time::sleep(Duration::from_millis(1)).await;
+    // Let the spawned tasks report the last outcomes: they are cancelled when this program ends. After a pause, this task
+    // may run before them.
+    loop {
+        time::sleep(Duration::from_millis(1)).await;
+        if Arc::strong_count(&unreported) == 1 {
+            return;
+        }
+    }
 }
 
 /// Returns a time up to `spread` from now, or `None` if there is no spread. It is rounded, so that some are equal.
