@@ -50,9 +50,11 @@ help:
 
 ##@ Start here
 
-install: build ## Install gregor and gregor-sim of `make build` in PREFIX/bin; PREFIX=~/.local
+# The development build leaves the commands unoptimised, but not what a simulated run executes.
+install: release $(if $(OPTIMISED),simulator) ## Install a release build of gregor, and gregor-sim, in PREFIX/bin; PREFIX=~/.local, RELEASE=1
+	$(if $(OPTIMISED),,$(CARGO) build $(DEVELOPMENT) --bin gregor-sim)
 	install -d $(DESTDIR)$(PREFIX)/bin
-	install $(GREGOR) $(GREGOR)-sim $(DESTDIR)$(PREFIX)/bin
+	install target/gregor $(if $(OPTIMISED),target/gregor-sim,$(GREGOR)-sim) $(DESTDIR)$(PREFIX)/bin
 	@$(if $(DESTDIR),,packaging/check-path $(PREFIX)/bin)
 
 cluster: server ## Start three local nodes with data under ./gregor-data; Ctrl-C stops them; RELEASE=1

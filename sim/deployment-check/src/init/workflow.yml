@@ -37,7 +37,7 @@ jobs:
           token: ${{ secrets.GREGOR_TOKEN || github.token }}
           persist-credentials: false
           path: .gregor
-      # The first run builds gregor, in up to a quarter of an hour. Later runs take it from the cache.
+      # The first run builds gregor, in up to half an hour. Later runs take it from the cache.
       - name: Install gregor
         id: install
         uses: ./.gregor
