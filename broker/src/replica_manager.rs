@@ -89,8 +89,6 @@ struct LogDirectory {
     has_io_error: AtomicBool,
     /// Whether it has failed because a write found no space.
     has_run_out_of_space: AtomicBool,
-    /// Whether a quota has left little room at the start, and at each retention check since.
-    is_near_quota: AtomicBool,
     /// Whether the disk was nearly full at the last check.
     is_nearly_full: AtomicBool,
     /// Whether a checkpoint file could not be written because the disk is full.

@@ -11,7 +11,7 @@
 mod cache;
 
 pub use cache::removed_open_files;
-pub(crate) use cache::{CachedDescriptor, close_idle, remove, rename, tick};
+pub(crate) use cache::{CachedDescriptor, close_idle, remove, rename, rename_away, tick};
 
 use rustix::{
     io::Errno,

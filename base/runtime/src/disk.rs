@@ -280,6 +280,19 @@ impl Disk {
         }
     }
 
+    /// Renames a directory that is no longer needed under its name. Unlike [`Self::rename`] it works in a lower layer of
+    /// overlayfs, where a crash can then leave some files under each name.
+    ///
+    /// # Errors
+    /// `NotFound` if `from` does not exist.
+    pub fn rename_away(&self, from: &str, to: &str) -> io::Result<()> {
+        match &self.0 {
+            Backend::Real(real) => real.call_at(from, |from| descriptors::rename_away(from, &real.resolve(to))),
+            #[cfg(feature = "simulation")]
+            Backend::Simulated(disk) => disk.rename(from, to),
+        }
+    }
+
     /// Unlinks a file. Open handles stay readable.
     ///
     /// # Errors

@@ -68,6 +68,10 @@ impl ReplicaManager {
                 self.directories[failed.directory].has_run_out_of_space.store(true, Ordering::Relaxed);
             }
             self.fail_directory(failed.directory);
+            // A node that stops releases the reserves itself, in order to restart.
+            if failed.is_disk_full && !self.online_directories().is_empty() {
+                let _ = directory::release_reserve(&self.directories[failed.directory].disk);
+            }
         }
     }
 

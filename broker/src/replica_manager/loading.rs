@@ -334,8 +334,7 @@ async fn open_directory(
     let creations = Semaphore::new(disk.commit_concurrency());
     let ignores_case = directory::ignores_case(&disk);
     let origins = LogOrigins::read(&disk, checkpoints.topic_ids.clone());
-    let is_near_quota = directory::is_near_quota(&disk);
-    let started_nearly_full = is_near_quota || directory::is_nearly_full(&disk);
+    let started_nearly_full = directory::is_nearly_full(&disk);
     let directory = LogDirectory {
         disk,
         id,
@@ -344,7 +343,6 @@ async fn open_directory(
         failed: AtomicBool::new(false),
         has_io_error: AtomicBool::new(false),
         has_run_out_of_space: AtomicBool::new(false),
-        is_near_quota: AtomicBool::new(is_near_quota),
         is_nearly_full: AtomicBool::new(false),
         has_stale_checkpoint: AtomicBool::new(false),
         strays: AtomicUsize::new(0),

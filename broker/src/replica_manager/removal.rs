@@ -101,7 +101,7 @@ impl ReplicaManager {
         let disk = self.directories[number].disk.clone();
         let stray = directory::stray_name(name, kind);
         // `NotFound` means that an operator has removed the directory.
-        if let Err(error) = disk.rename(name, &stray)
+        if let Err(error) = disk.rename_away(name, &stray)
             && error.kind() != ErrorKind::NotFound
         {
             tracing::error!(directory = name, %error, "failed to quarantine log as stray");

@@ -63,18 +63,14 @@ impl ReplicaManager {
     pub async fn delete_old_segments(&self, dir_index: usize, is_due: bool) {
         let directory = &self.directories[dir_index];
         let disk = directory.disk.clone();
-        let was_near_quota = directory.is_near_quota.load(Ordering::Relaxed);
         let check_space = move || {
-            let is_near_quota = was_near_quota && (!is_due || directory::is_near_quota(&disk));
-            let is_nearly_full = is_near_quota || directory::is_nearly_full(&disk);
+            let is_nearly_full = directory::is_nearly_full(&disk);
             if !is_nearly_full {
                 directory::create_reserve(&disk);
             }
-            (is_near_quota, is_nearly_full)
+            is_nearly_full
         };
-        let checked = directory.disk.blocking(DiskWork::Lookup, check_space).await;
-        let (is_near_quota, is_nearly_full) = checked.unwrap_or((was_near_quota, false));
-        directory.is_near_quota.store(is_near_quota, Ordering::Relaxed);
+        let is_nearly_full = directory.disk.blocking(DiskWork::Lookup, check_space).await.unwrap_or(false);
         directory.log_space(is_nearly_full);
         if directory.has_failed() || !(is_due || is_nearly_full) {
             return;
@@ -103,7 +99,10 @@ impl ReplicaManager {
             drop(replica);
             removals.extend(self.remove_segments_later(&partition, deleted));
         }
-        join_all(removals).await;
+        if !removals.is_empty() {
+            join_all(removals).await;
+            directory::forget_shortage(&directory.disk);
+        }
     }
 
     /// Removes the logs and records in a log directory that have been quarantined for longer than
@@ -132,8 +131,7 @@ impl ReplicaManager {
         let disk = self.directories[partition.directory()].disk.clone();
         let configured_delay = partition.lock().ok()?.file_delete_delay();
         // In-flight fetches hold the files open, so the delay only benefits operators who look for them.
-        let is_near_quota = self.directories[partition.directory()].is_near_quota.load(Ordering::Relaxed);
-        let is_nearly_full = is_near_quota || directory::is_nearly_full(&disk);
+        let is_nearly_full = directory::is_nearly_full(&disk);
         let delay = if is_nearly_full { Duration::ZERO } else { configured_delay };
         tracing::debug!(partition = %partition.id(), topic = %partition.topic(), "deleting old log segments");
         let removal = task::spawn("segment-deletion", async move {

@@ -13,7 +13,7 @@ use crate::markers::Marker;
 use crate::recovery::{read_if_present, remove_if_present};
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, Offset, PartitionIndex, TopicId, WallMillis};
 use runtime::{
-    disk::{DirectoryLock, Disk},
+    disk::{DirectoryLock, Disk, OpenMode},
     mutant,
 };
 use std::io;
@@ -199,9 +199,9 @@ pub async fn write_clean_shutdown(
 }
 
 /// Whether the disk is nearly full, in which case deletions are not delayed. Returns `false` if the free space is
-/// unknown.
+/// unknown. A quota may not show in the free space, so a reserve that is still released counts too.
 pub fn is_nearly_full(disk: &Disk) -> bool {
-    !has_room(disk, 0)
+    !has_room(disk, 0) || reserve_bytes(disk) == Some(0)
 }
 
 /// Whether the disk can take `bytes` more without becoming nearly full. Returns `true` if the free space is unknown.
@@ -211,13 +211,6 @@ pub fn has_room(disk: &Disk, bytes: u64) -> bool {
         let left = space.usable_bytes.saturating_sub(bytes);
         left >= (space.total_bytes / NEARLY_FULL_DIVISOR).clamp(least, most)
     })
-}
-
-/// Whether a quota leaves no room for the reserve and ordinary writes, although the disk has free space. The test takes
-/// that room for a moment, so call it rarely. It is left out while there is a reserve: no write has failed since.
-pub fn is_near_quota(disk: &Disk) -> bool {
-    let bytes = RESERVE_BYTES + NEARLY_FULL_BYTES.0;
-    !disk.exists(RESERVE) && has_room(disk, RESERVE_BYTES) && !disk.can_allocate(bytes)
 }
 
 /// Reserves space for a later start on a full disk, if there is ample free space and no reserve yet.
@@ -230,13 +223,38 @@ pub fn create_reserve(disk: &Disk) {
 }
 
 /// Releases the reserved space, so that a node can start on a full disk and apply retention. Returns whether there was
-/// a reserve.
+/// a reserve. If the disk shows free space, a quota is exceeded: the empty file then stays until [`forget_shortage`].
 ///
 /// # Errors
 /// On an I/O error.
 pub fn release_reserve(disk: &Disk) -> Result<bool, LogError> {
-    let had_reserve = disk.exists(RESERVE);
-    remove_if_present(disk, RESERVE).map(|()| had_reserve)
+    let had_reserve = reserve_bytes(disk).is_some_and(|bytes| bytes > 0);
+    if !has_room(disk, 0) {
+        remove_if_present(disk, RESERVE)?;
+    } else if had_reserve {
+        let emptied = disk.open(RESERVE, OpenMode::Existing).and_then(|file| file.truncate(0));
+        emptied.map_err(|error| LogError::io("truncate", RESERVE, error))?;
+    }
+    Ok(had_reserve)
+}
+
+/// Lets a released reserve be created again, because space was freed.
+pub fn forget_shortage(disk: &Disk) {
+    if reserve_bytes(disk) == Some(0) {
+        // After a failure the disk only goes on counting as nearly full.
+        let _ = remove_if_present(disk, RESERVE);
+    }
+}
+
+/// Calls [`forget_shortage`] if the quota has room again. The test takes that room for a moment, so no node may be running.
+pub fn check_quota(disk: &Disk) {
+    if reserve_bytes(disk) == Some(0) && disk.can_allocate(RESERVE_BYTES + NEARLY_FULL_BYTES.0) {
+        forget_shortage(disk);
+    }
+}
+
+fn reserve_bytes(disk: &Disk) -> Option<u64> {
+    disk.exists(RESERVE).then(|| disk.open(RESERVE, OpenMode::Existing)?.len()).and_then(io::Result::ok)
 }
 
 /// The type of a subdirectory of a log directory, derived from its name.
@@ -398,7 +416,7 @@ fn renamed(directory: &str, unique: Uuid, suffix: &str) -> String {
 /// On an I/O error.
 pub async fn quarantine(disk: &Disk, directory: &str, kind: StrayKind) -> Result<String, LogError> {
     let to = stray_name(directory, kind);
-    disk.rename(directory, &to).map_err(|error| LogError::io("rename", directory, error))?;
+    disk.rename_away(directory, &to).map_err(|error| LogError::io("rename", directory, error))?;
     disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))?;
     Ok(to)
 }

@@ -31,12 +31,18 @@ impl Scenario {
     /// Returns how the brokers may remove the records of one topic.
     pub fn removal_from(&self, name: &str) -> TopicRemoval {
         let Some(topic) = self.topic(name) else { return TopicRemoval::default() };
-        let deletes = self.may_have_policy(topic, "delete") && self.removal() == RecordRemoval::Deletion;
+        // A topic without a policy takes DeleteRecords too.
+        let may_delete = self.any_policy(topic, |policy| policy.contains("delete") || !policy.contains("compact"));
+        let deletes = may_delete && self.removal() == RecordRemoval::Deletion;
         TopicRemoval { deletes, compacts: self.may_have_policy(topic, "compact") }
     }
 
     /// Returns whether a topic's `cleanup.policy` has this word at the start, or after an operation.
     pub(crate) fn may_have_policy(&self, topic: &TopicSpec, word: &str) -> bool {
+        self.any_policy(topic, |policy| policy.contains(word))
+    }
+
+    fn any_policy(&self, topic: &TopicSpec, matches: impl Fn(&str) -> bool) -> bool {
         let own_key = topic_keys::CLEANUP_POLICY.name();
         let default_key = broker_keys::LOG_CLEANUP_POLICY.name();
         let mut own = vec![topic.properties.get(own_key).cloned()];
@@ -49,8 +55,8 @@ impl Scenario {
             }
         }
 
-        let is_inherited = own.contains(&None) && defaults.iter().any(|policy| policy.contains(word));
-        is_inherited || own.iter().flatten().any(|policy| policy.contains(word))
+        let is_inherited = own.contains(&None) && defaults.iter().any(|policy| matches(policy));
+        is_inherited || own.iter().flatten().any(|policy| matches(policy))
     }
 
     /// Returns whether a group may lack a valid position without a fault: records are deleted, or a partition is new.

@@ -222,14 +222,23 @@ fn files_under(roots: &[&Path]) -> Vec<Arc<CachedDescriptor>> {
 
 /// Renames a file or a directory. Handles of a replaced file stay readable.
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    rename_by(from, to, || fs::rename(from, to))
+}
+
+/// Like [`rename`], for a directory that need not move at once.
+pub(crate) fn rename_away(from: &Path, to: &Path) -> io::Result<()> {
+    rename_by(from, to, || match fs::rename(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => move_entries(from, to),
+        renamed => renamed,
+    })
+}
+
+fn rename_by(from: &Path, to: &Path, change: impl FnMut() -> io::Result<()>) -> io::Result<()> {
     let new_path = |path: &Path| match path.strip_prefix(from) {
         Ok(rest) => Some(to.components().chain(rest.components()).collect()),
         Err(_) => (!path.starts_with(to)).then(|| path.to_owned()),
     };
-    change_names(&[from, to], new_path, || match fs::rename(from, to) {
-        Err(error) if error.kind() == io::ErrorKind::CrossesDevices && from.is_dir() => move_entries(from, to),
-        renamed => renamed,
-    })
+    change_names(&[from, to], new_path, change)
 }
 
 /// Renames a directory entry by entry, because overlayfs refuses to rename one of a lower layer, as in a container image.

@@ -139,7 +139,7 @@ impl RealDisk {
 
         let mut claimed = Vec::new();
         for (index, file) in files.iter().enumerate() {
-            if file.claim() {
+            if !self.is_link(super::parent(&file.path)) && file.claim() {
                 results[index] = true;
                 claimed.push(file.clone());
             }
@@ -168,9 +168,14 @@ impl RealDisk {
         if let Some(file_system) = FileSystemSync::if_suitable(self)
             && file_system.sync().is_ok()
         {
-            return Ok(());
+            return paths.iter().filter(|path| self.is_link(path)).try_for_each(|path| self.sync_directory(path));
         }
         in_parallel(paths.len(), &|index| self.sync_directory(&paths[index])).into_iter().collect()
+    }
+
+    /// A linked directory may be on another file system, which `syncfs` does not cover.
+    fn is_link(&self, directory: &str) -> bool {
+        self.resolve(directory).is_symlink()
     }
 }
 

@@ -45,6 +45,26 @@ fn load_removes_directory_of_interrupted_creation_but_not_an_empty_one() {
 }
 
 #[test]
+fn start_counts_disk_as_nearly_full_after_quota_has_released_its_reserve() {
+    run(|| async {
+        let mut fixture = Fixture::new();
+        let disk = Disk::simulated(fixture.disk.clone());
+        disk.open("reserved-space", OpenMode::CreateNew).unwrap().append(b"space").unwrap();
+        fixture.start().await;
+        assert!(!fixture.partitions().started_nearly_full());
+
+        assert!(storage::directory::release_reserve(&disk).unwrap());
+        assert!(!storage::directory::release_reserve(&disk).unwrap());
+        fixture.start().await;
+        assert!(fixture.partitions().started_nearly_full());
+
+        storage::directory::check_quota(&disk);
+        fixture.start().await;
+        assert!(!fixture.partitions().started_nearly_full());
+    });
+}
+
+#[test]
 fn load_syncs_each_directory_when_many_logs_are_recovered() {
     run(|| async {
         let topics = 1..=crate::replica_manager::loading::SHARED_SYNC_LOGS_MIN as u128;

@@ -135,7 +135,7 @@ impl Log {
     pub fn mark_deleted(&self) -> Result<String, LogError> {
         self.durability.go_offline();
         let to = crate::directory::deleted_name(&self.directory, runtime::rand::uuid());
-        match self.disk.rename(&self.directory, &to) {
+        match self.disk.rename_away(&self.directory, &to) {
             // An operator has removed the directory.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             renamed => renamed.map_err(|error| LogError::io("rename", &self.directory, error))?,

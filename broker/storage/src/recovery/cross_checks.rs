@@ -68,6 +68,9 @@ impl LogLoader {
                 assign_if_newer(&mut restored, entry.leader_epoch, entry.start_offset);
             }
             self.epochs = restored;
+            if self.headers_around(first.start_offset)?.pop().is_some_and(|batch| !self.epoch_agrees(&batch)) {
+                return Err(corrupt(&self.directory, 0, "the leader epoch checkpoint is of another log"));
+            }
         }
         Ok(())
     }

@@ -31,12 +31,14 @@ use std::{
     process::ExitCode,
     time::Duration,
 };
-use storage::directory::release_reserve;
+use storage::directory::{check_quota, release_reserve};
 use tracing::Level;
 use zookeeper::ZooKeeperBroker;
 
 /// A disk with fewer usable bytes than this counts as full.
 const FULL_BYTES: u64 = 4 << 20;
+/// How long a disk may take to show whether it is full.
+const SPACE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The usable bytes that every directory needs before a node that stopped on a full disk restarts.
 const RESTART_FREE_BYTES: u64 = 16 << 20;
 /// How often the free space is checked while the node waits to restart.
@@ -90,6 +92,10 @@ impl ServerArgs {
         let served = block_on_real(async {
             let signals = NodeSignals::install()?;
             let (_trigger, stop) = shutdown();
+            for disk in directories.iter().map(Disk::real_unchecked) {
+                // The node finds a disk that hangs or fails by itself.
+                let _ = time::timeout(SPACE_CHECK_TIMEOUT, task::blocking(move || check_quota(&disk))).await;
+            }
             if self.container {
                 container::format(&node, has_zookeeper).await?;
                 companions::serve(&properties, stop).await?;
@@ -108,11 +114,10 @@ impl ServerArgs {
             .await
         });
         let Err(stop_reason) = served else { return Ok(ExitCode::SUCCESS) };
-        // Ignore failed mounts: they never report free space, and the node starts without them.
-        let directories: Vec<PathBuf> =
-            directories.into_iter().filter(|directory| has_space(directory, FULL_BYTES).is_some()).collect();
-        match first_full_directory(&directories) {
-            Some(directory) => restart_when_space_is_available(&stop_reason, directory, &directories),
+        let checked: Vec<(PathBuf, bool)> = block_on_real(check_space(directories));
+        let directories: Vec<PathBuf> = checked.iter().map(|(directory, _)| directory.clone()).collect();
+        match checked.iter().find(|(_, has_space)| !has_space) {
+            Some((directory, _)) => restart_when_space_is_available(&stop_reason, directory, &directories),
             None => Err(stop_reason),
         }
     }
@@ -125,9 +130,17 @@ impl ServerArgs {
     }
 }
 
-/// Returns the first directory whose disk is full.
-fn first_full_directory(directories: &[PathBuf]) -> Option<&PathBuf> {
-    directories.iter().find(|directory| has_space(directory, FULL_BYTES) == Some(false))
+/// Returns whether each directory has some free space. Leaves out failed mounts and disks that hang: they never report
+/// any, and the node starts without them.
+async fn check_space(directories: Vec<PathBuf>) -> Vec<(PathBuf, bool)> {
+    let mut checked = Vec::new();
+    for directory in directories {
+        let check = task::blocking(move || has_space(&directory, FULL_BYTES).map(|has_space| (directory, has_space)));
+        if let Ok(Ok(found)) = time::timeout(SPACE_CHECK_TIMEOUT, check).await {
+            checked.extend(found);
+        }
+    }
+    checked
 }
 
 /// Returns whether `bytes` can be written in a directory, or `None` if that cannot be determined. A quota may not show in
