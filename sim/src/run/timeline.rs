@@ -84,7 +84,7 @@ impl Runner {
             disk_space.measure(&mut self.cluster, now);
             let due = self.schedule.take_ended(now, &|measure| self.cluster.measure(measure));
             self.end_faults(due);
-            for number in 0..self.schedule.steps().len() {
+            for number in self.schedule.armed_steps(now) {
                 while let Some(action) = self.take_due(number, now) {
                     if let Err(Omission { kind, reason }) = self.execute_step(number, &action) {
                         self.schedule.omit_as(number, kind, now, &reason);

@@ -16,6 +16,7 @@ use crate::{
     error::unknown,
     is_default,
 };
+use collections::SortedSet;
 use history::outcomes::OutcomeName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -216,21 +217,25 @@ impl fmt::Display for Assertion {
 impl Scenario {
     /// Returns the step of the timeline that has this name.
     pub(crate) fn named_step(&self, name: &str) -> Result<&TimelineStep, String> {
-        let names = Vec::from_iter(self.timeline.iter().filter_map(|step| step.name.as_deref()));
+        let mut names = self.timeline.iter().filter_map(|step| step.name.as_deref()).peekable();
         match self.timeline.iter().find(|step| step.name.as_deref() == Some(name)) {
             Some(step) => Ok(step),
-            None if names.is_empty() => Err(format!("no step has a name: write name = \"{name}\" in one")),
+            None if names.peek().is_none() => Err(format!("no step has a name: write name = \"{name}\" in one")),
             None => Err(unknown("step", name, names)),
         }
     }
 
-    pub(crate) fn check_step_name(&self, step: &TimelineStep) -> Result<(), String> {
-        let Some(name) = &step.name else { return Ok(()) };
-        if !moment::is_step_name(name) {
-            return Err("a name starts with a letter, and has only letters, digits, '-' and '_'".into());
-        }
-        if self.timeline.iter().filter(|other| other.name == step.name).count() > 1 {
-            return Err(format!("two steps have the name '{name}': rename one"));
+    pub(crate) fn check_step_names(&self) -> Result<(), InvalidValue> {
+        let mut earlier = SortedSet::new();
+        for (index, step) in self.timeline.iter().enumerate() {
+            let Some(name) = &step.name else { continue };
+            let fail = |message: &str| Err(InvalidValue::at(&["name"], message).within(index).within("timeline"));
+            if !moment::is_step_name(name) {
+                return fail("a name starts with a letter, and has only letters, digits, '-' and '_'");
+            }
+            if !earlier.insert(name) {
+                return fail(&format!("two steps have the name '{name}': rename one"));
+            }
         }
         Ok(())
     }

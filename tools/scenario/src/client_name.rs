@@ -10,6 +10,42 @@ pub(crate) const CLIENT_ROLES: [&str; 7] =
 /// The word with which a selector counts the clients of all roles.
 pub(crate) const ANY_ROLE: &str = "client";
 
+/// The `N` of `client N` for each name of a client. Building it takes a pass over the clients, and a lookup none.
+pub(crate) struct ClientNumbers {
+    count: i32,
+    by_role: SortedMap<&'static str, Vec<i32>>,
+}
+
+impl ClientNumbers {
+    pub(crate) fn of(scenario: &Scenario) -> Self {
+        let mut numbers = Self { count: 0, by_role: SortedMap::new() };
+        for workload in &scenario.workloads {
+            let first = numbers.count + 1;
+            numbers.count += workload.clients().max(0);
+            numbers.by_role.entry(workload.kind().role()).or_default().extend(first..=numbers.count);
+        }
+        numbers
+    }
+
+    fn one(&self, selector: &NodeSelector) -> Option<i32> {
+        match *selector {
+            NodeSelector::Client(number) => (1..=self.count).contains(&number).then_some(number),
+            NodeSelector::NamedClient(role, ordinal) => {
+                self.by_role.get(role)?.get(usize::try_from(ordinal).ok()?.checked_sub(1)?).copied()
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns `None` unless all selected clients exist.
+    pub(crate) fn all(&self, selector: &NodeSelector) -> Option<Vec<i32>> {
+        let NodeSelector::ClientRange(role, first, last) = *selector else {
+            return self.one(selector).map(|number| vec![number]);
+        };
+        (first..=last).map(|ordinal| self.one(&one_client(role, ordinal))).collect()
+    }
+}
+
 impl Scenario {
     /// Returns the role and the ordinal of each client, in the order of the selector `client N`.
     fn client_roles(&self) -> Vec<(&'static str, i32)> {
@@ -37,21 +73,12 @@ impl Scenario {
 
     /// Returns the `N` of `client N` for the selected client, or `None` if no workload has it.
     pub fn client_number(&self, selector: &NodeSelector) -> Option<i32> {
-        let mut clients = (1..).zip(self.client_roles());
-        let found = match *selector {
-            NodeSelector::Client(wanted) => clients.find(|(number, _)| *number == wanted),
-            NodeSelector::NamedClient(role, ordinal) => clients.find(|(_, name)| *name == (role, ordinal)),
-            _ => None,
-        };
-        found.map(|(number, _)| number)
+        ClientNumbers::of(self).one(selector)
     }
 
     /// Like [`Self::client_number`], also for a range. Returns `None` unless all its clients exist.
     pub fn client_numbers(&self, selector: &NodeSelector) -> Option<Vec<i32>> {
-        let NodeSelector::ClientRange(role, first, last) = *selector else {
-            return self.client_number(selector).map(|number| vec![number]);
-        };
-        (first..=last).map(|ordinal| self.client_number(&one_client(role, ordinal))).collect()
+        ClientNumbers::of(self).all(selector)
     }
 
     /// Describes a selector of a client that does not exist, with the names that do.

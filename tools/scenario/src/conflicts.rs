@@ -8,6 +8,7 @@ use crate::{
     GroupWorkload, InvalidValue, Scenario, TimeSpan, Workload, WorkloadKind, library::settings::NamedAssignor,
 };
 use client::consumer::GroupProtocol;
+use collections::SortedMap;
 use metadata::config::broker_keys;
 use metadata::config::group::assignor_name;
 use protocol::compression::Compression;
@@ -33,10 +34,24 @@ impl Scenario {
         if self.generated.is_some() {
             return Ok(());
         }
+        let lifetimes = self.lifetimes();
+        let mut groups = SortedMap::<String, Vec<usize>>::new();
         for (index, workload) in self.workloads.iter().enumerate() {
-            let together = (0..index).filter(|earlier| self.may_run_together(*earlier, index));
-            let together: Vec<Workload> = together.map(|earlier| self.workloads[earlier].clone()).collect();
-            let checked = workload.check_conflicts(self, &self.workloads[..index], &together);
+            let mut related = Vec::new();
+            if workload.kind().joins_consumer_group() {
+                if workload.group() == workload.default_group(2) {
+                    related.extend(groups.get(&workload.default_group(1)).into_iter().flatten());
+                }
+                let fellows = groups.entry(workload.group()).or_default();
+                related.extend(fellows.iter());
+                fellows.push(index);
+            }
+            related.sort_unstable();
+
+            let earlier = Vec::from_iter(related.iter().map(|other: &usize| &self.workloads[*other]));
+            related.retain(|other| lifetimes[*other].may_overlap(&lifetimes[index]));
+            let together = Vec::from_iter(related.iter().map(|other| &self.workloads[*other]));
+            let checked = workload.check_conflicts(self, &earlier, &together);
             checked.map_err(|invalid| invalid.within(index).within("workload"))?;
         }
         Ok(())
@@ -44,12 +59,13 @@ impl Scenario {
 }
 
 impl Workload {
-    /// `together` are those of the `earlier` workloads whose clients can run at the same time as these.
+    /// The `earlier` workloads are those of the same consumer group, or that may be meant to be. `together` are those of
+    /// them whose clients can run at the same time as these.
     fn check_conflicts(
         &self,
         scenario: &Scenario,
-        earlier: &[Workload],
-        together: &[Workload],
+        earlier: &[&Workload],
+        together: &[&Workload],
     ) -> Result<(), InvalidValue> {
         self.check_record_keys(scenario)?;
         self.check_distance(scenario)?;
@@ -221,7 +237,7 @@ impl Workload {
     }
 
     /// Rejects members that would not get the records of their topic.
-    fn check_subscription(&self, earlier: &[Workload]) -> Result<(), InvalidValue> {
+    fn check_subscription(&self, earlier: &[&Workload]) -> Result<(), InvalidValue> {
         if let Self::Group(GroupWorkload { pattern: Some(pattern), .. }) = self
             && let Ok(whole) = regex::Regex::new(&format!("^(?:{pattern})$"))
             && let Some(topic) = self.inputs().find(|topic| !whole.is_match(topic))
@@ -242,7 +258,7 @@ impl Workload {
     }
 
     /// A classic group admits a member of the consumer protocol only if it may be upgraded (KIP-848).
-    fn check_migration(&self, scenario: &Scenario, earlier: &[Workload]) -> Result<(), InvalidValue> {
+    fn check_migration(&self, scenario: &Scenario, earlier: &[&Workload]) -> Result<(), InvalidValue> {
         let is_classic = |member: &Workload| matches!(member.group_protocol(scenario), GroupProtocol::Classic(_));
         if fellows(self, earlier).all(|other| is_classic(other) == is_classic(self)) {
             return Ok(());
@@ -263,16 +279,19 @@ impl Workload {
     }
 
     /// A static member fences any other with its id (KIP-345). A placeholder stands for an id of each process's own.
-    fn check_instance_id(&self, scenario: &Scenario, earlier: &[Workload]) -> Result<(), InvalidValue> {
+    fn check_instance_id(&self, scenario: &Scenario, earlier: &[&Workload]) -> Result<(), InvalidValue> {
         const INSTANCE_ID: &str = "group.instance.id";
         let options = self.options(scenario.cluster.defaults);
         let id = options.text(INSTANCE_ID);
+        if id.is_empty() || id.contains(['$', '{']) {
+            return Ok(());
+        }
         let is_taken =
             fellows(self, earlier).any(|other| other.options(scenario.cluster.defaults).text(INSTANCE_ID) == id);
         // The versions of an application have the same file, and each client gets its own id from it.
         let mut successors = scenario.successions().into_iter().map(|(_, new)| scenario.client(new));
         let is_new_version = successors.any(|successor| successor.group() == self.group());
-        if id.is_empty() || id.contains(['$', '{']) || !is_taken || is_new_version {
+        if !is_taken || is_new_version {
             return Ok(());
         }
 
@@ -285,10 +304,10 @@ impl Workload {
     }
 
     /// A member must offer an assignor that all others offer (`ClassicGroup.supportsProtocols`).
-    fn check_assignors(&self, scenario: &Scenario, earlier: &[Workload]) -> Result<(), InvalidValue> {
+    fn check_assignors(&self, scenario: &Scenario, earlier: &[&Workload]) -> Result<(), InvalidValue> {
         let Some(own) = self.classic_assignors(scenario) else { return Ok(()) };
         let mut common = own.clone();
-        for other in earlier.iter().filter(|other| other.kind().joins_consumer_group()) {
+        for other in earlier {
             let Some(theirs) = other.classic_assignors(scenario) else { continue };
             let is_fellow = other.group() == self.group();
             // Such a file most likely describes one group in the middle of a migration. As two groups it would pass.
@@ -347,8 +366,8 @@ impl Workload {
 }
 
 /// Returns those of `others` that join the consumer group of `workload`.
-fn fellows<'a>(workload: &'a Workload, others: &'a [Workload]) -> impl Iterator<Item = &'a Workload> {
-    others.iter().filter(|other| other.kind().joins_consumer_group() && other.group() == workload.group())
+fn fellows<'a>(workload: &'a Workload, others: &'a [&Workload]) -> impl Iterator<Item = &'a Workload> {
+    others.iter().copied().filter(|other| other.group() == workload.group())
 }
 
 #[cfg(test)]

@@ -14,10 +14,12 @@ use crate::{
     ignored::{IgnoredProperties, NoEffect, SettingPath, settings_in},
     properties::PropertyOwner,
     properties_file::{self, is_kafka_key},
+    size,
 };
 use collections::{SortedMap, SortedSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use toml::de::{DeTable, Deserializer};
 
 /// What [`load`] needs besides the text of the file.
 pub struct FileContext<'a> {
@@ -141,10 +143,18 @@ impl ScenarioFile {
 /// # Errors
 /// Describes the first problem, with its file and line.
 pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, ScenarioError> {
-    crate::workload::keys::check(context.name, text)?;
+    // Finding a line would parse the whole file again.
+    let too_large =
+        |invalid: InvalidValue| ScenarioError { file: context.name.into(), line: None, message: invalid.message };
+    size::check_text(text).map_err(too_large)?;
     let unparsed = |error| ScenarioError::from_toml(context.name, text, &error);
-    let mut scenario: Scenario = toml::from_str(text).map_err(unparsed)?;
-    let written = settings_in(toml::from_str(text).map_err(unparsed)?).into_keys();
+    let root = DeTable::parse(text).map_err(unparsed)?;
+    size::check_timeline(root.get_ref()).map_err(too_large)?;
+    crate::workload::keys::check(context.name, text, root.get_ref())?;
+    let mut scenario = Scenario::deserialize(Deserializer::from(root.clone())).map_err(unparsed)?;
+    scenario.check_size().map_err(too_large)?;
+
+    let written = settings_in(toml::Table::deserialize(Deserializer::from(root)).map_err(unparsed)?).into_keys();
     let mut origins: Origins = written.map(|path| (path.clone(), Origin::Scenario(path))).collect();
     if !origins.contains_key(&["cluster", "defaults"].map(String::from).to_vec()) {
         scenario.cluster.defaults = if scenario.service().is_some() { Defaults::Gregor } else { Defaults::Kafka };
@@ -394,18 +404,24 @@ impl Loader<'_> {
         for assertion in &mut scenario.assertions {
             assertion.with.clear();
         }
-        scenario.check().and_then(|()| (self.context.check)(&scenario)).map_err(
-            |InvalidValue { mut path, mut message }| {
-                if let [table, index, ..] = &mut path[..]
-                    && table == "assert"
-                {
-                    *index = positions[index.parse::<usize>().expect("it is the index of an assertion")].to_string();
-                }
-                message.extend(name.as_ref().map(|name| format!(" (with {name})")));
-                self.error(&origins.remove(&path).unwrap_or(Origin::Scenario(path)), message)
-            },
-        )?;
+        self.check(&scenario).map_err(|InvalidValue { mut path, mut message }| {
+            if let [table, index, ..] = &mut path[..]
+                && table == "assert"
+            {
+                *index = positions[index.parse::<usize>().expect("it is the index of an assertion")].to_string();
+            }
+            message.extend(name.as_ref().map(|name| format!(" (with {name})")));
+            self.error(&origins.remove(&path).unwrap_or(Origin::Scenario(path)), message)
+        })?;
         Ok(Variant { name, scenario })
+    }
+
+    fn check(&self, scenario: &Scenario) -> Result<(), InvalidValue> {
+        // The matrix and the properties files may have made the scenario larger.
+        scenario.check_size()?;
+        scenario.check()?;
+        scenario.check_size_of_copy()?;
+        (self.context.check)(scenario)
     }
 
     /// Returns the keys of properties files that have no effect in any variant.

@@ -51,6 +51,7 @@ pub mod schema;
 mod selector;
 mod service;
 mod shares;
+mod size;
 mod step;
 mod time_span;
 mod timeline;
@@ -124,8 +125,9 @@ pub struct Scenario {
     /// The length of the timeline. Afterwards all faults end, the cluster recovers, and all records are read. With a
     /// service it is an upper bound: the timeline ends once no step is left that could happen.
     pub duration: TimeSpan,
-    /// Multiplies the limits of a run: 1,000,000 records, 1 GB of values on all replicas together, and 30 minutes of CPU
-    /// time. A million records need about 3 GB of memory. The default is 1.
+    /// Multiplies the limits of a run: 1,000,000 records, 1 GB of values on all replicas together, 100,000 replicas, 2,000
+    /// clients, 10,000 steps with their repetitions, 1,000 assertions, a file of 10 MB, and 30 minutes of CPU time. A
+    /// million records need about 3 GB of memory. The default is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<u16>")]
     pub limit_factor: Option<NonZeroU16>,
@@ -373,17 +375,22 @@ impl Scenario {
         if self.topics.is_empty() {
             return Err(InvalidValue::at(&["topic"], "a scenario needs a topic: write [[topic]] and its name"));
         }
+        let mut topic_names = SortedSet::new();
         for (index, topic) in self.topics.iter().enumerate() {
-            self.check_topic(index, topic).map_err(|invalid| invalid.within(index).within("topic"))?;
+            self.check_topic(topic, &mut topic_names).map_err(|invalid| invalid.within(index).within("topic"))?;
         }
         self.check_offsets_topic().map_err(|invalid| invalid.within("offsets_topic"))?;
         for (index, workload) in self.workloads.iter().enumerate() {
             workload.check(self).map_err(|invalid| invalid.within(index).within("workload"))?;
         }
+        self.check_written_records()?;
         self.check_conflicts()?;
+        self.check_step_names()?;
         for (index, step) in self.timeline.iter().enumerate() {
             self.check_step(step).map_err(|invalid| invalid.within(index).within("timeline"))?;
         }
+        self.check_order_of_topic_steps()?;
+        self.check_member_changes()?;
         for (index, assertion) in self.assertions.iter().enumerate() {
             self.check_assertion(assertion).map_err(|invalid| invalid.within(index).within("assert"))?;
         }

@@ -4,7 +4,10 @@
 //! clients, and a client that a step starts does not run before that step. Each starts at most once, and stops for good
 //! at most once.
 
-use crate::{InvalidValue, NodeSelector, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind, fault::FaultKind};
+use crate::{
+    InvalidValue, NodeSelector, Scenario, TimeSpan, TimelineStep, Workload, WorkloadKind, client_name::ClientNumbers,
+    fault::FaultKind,
+};
 use protocol::wording::counted;
 use std::time::Duration;
 
@@ -31,6 +34,25 @@ impl MemberChange<'_> {
     /// Returns the time of the SIGTERM, unless it depends on a condition.
     fn planned_stop(&self) -> Option<Duration> {
         self.step.when.is_none().then_some(self.at + self.step.overlap.unwrap_or_default().0)
+    }
+}
+
+/// The times of the steps that start a client for the first time, and that stop it for good.
+#[derive(Clone, Copy, Default)]
+struct Lifetime {
+    start: Option<Duration>,
+    stop: Option<Duration>,
+}
+
+/// When each client of a workload runs.
+pub(crate) struct WorkloadLifetimes(Vec<Lifetime>);
+
+impl WorkloadLifetimes {
+    /// Returns whether clients of both workloads can run at the same time.
+    pub(crate) fn may_overlap(&self, other: &Self) -> bool {
+        let is_gone_before =
+            |old: &Lifetime, new: &Lifetime| old.stop.zip(new.start).is_some_and(|(stop, start)| stop < start);
+        self.0.iter().any(|own| other.0.iter().any(|it| !is_gone_before(own, it) && !is_gone_before(it, own)))
     }
 }
 
@@ -74,13 +96,14 @@ impl Scenario {
         selector.and_then(|selector| self.client_numbers(selector)).unwrap_or_default()
     }
 
-    fn changes_of<'a>(&self, step: &'a TimelineStep) -> Vec<MemberChange<'a>> {
+    fn changes_of<'a>(step: &'a TimelineStep, numbers: &ClientNumbers) -> Vec<MemberChange<'a>> {
         if !step.changes_members() {
             return Vec::new();
         }
         let at = step.earliest_time();
         let nothing = MemberChange { step, stops: None, starts: None, at };
-        let clients = self.selected(step.node.as_ref()).into_iter();
+        let selected = |selector: Option<&NodeSelector>| selector.and_then(|it| numbers.all(it)).unwrap_or_default();
+        let clients = selected(step.node.as_ref()).into_iter();
         match step.fault {
             Some(FaultKind::ClientStart) => clients.map(|new| MemberChange { starts: Some(new), ..nothing }).collect(),
             Some(FaultKind::ClientStop) => clients.map(|old| MemberChange { stops: Some(old), ..nothing }).collect(),
@@ -89,13 +112,14 @@ impl Scenario {
                     let at = at + step.turn_interval().0 * turn;
                     MemberChange { step, stops: Some(old), starts: Some(new), at }
                 };
-                (0..).zip(clients.zip(self.selected(step.other.as_ref()))).map(turn).collect()
+                (0..).zip(clients.zip(selected(step.other.as_ref()))).map(turn).collect()
             }
         }
     }
 
     fn member_changes(&self) -> Vec<MemberChange<'_>> {
-        self.timeline.iter().flat_map(|step| self.changes_of(step)).collect()
+        let numbers = ClientNumbers::of(self);
+        self.timeline.iter().flat_map(|step| Self::changes_of(step, &numbers)).collect()
     }
 
     /// Returns whether a step starts the client with this number, so that it does not run before.
@@ -189,19 +213,22 @@ impl Scenario {
         Some(TimeSpan(start + step.turn_interval().0 * intervals as u32 + step.turn_time().0))
     }
 
-    /// Returns whether clients of the workloads with these indexes can run at the same time.
-    pub(crate) fn may_run_together(&self, one: usize, other: usize) -> bool {
-        let changes = self.member_changes();
-        let clients = |index: usize| {
-            let before: i32 = self.workloads[..index].iter().map(Workload::clients).sum();
-            before + 1..=before + self.workloads[index].clients()
-        };
-        let is_gone_before = |old: i32, new: i32| {
-            let stop = changes.iter().find(|change| change.stops == Some(old)).and_then(MemberChange::planned_stop);
-            let start = changes.iter().find(|change| change.starts == Some(new)).map(MemberChange::earliest_start);
-            stop.zip(start).is_some_and(|(stop, start)| stop < start)
-        };
-        clients(one).any(|own| clients(other).any(|it| !is_gone_before(own, it) && !is_gone_before(it, own)))
+    /// Returns when the clients of each workload run.
+    pub(crate) fn lifetimes(&self) -> Vec<WorkloadLifetimes> {
+        let mut all = vec![Lifetime::default(); self.clients().count()];
+        // The first change of a client counts. A second one is a mistake, which a later check reports.
+        for change in self.member_changes().iter().rev() {
+            if let Some(client) = change.starts {
+                all[client as usize - 1].start = Some(change.earliest_start());
+            }
+            if let Some(client) = change.stops {
+                all[client as usize - 1].stop = change.planned_stop();
+            }
+        }
+        let mut all = all.into_iter();
+        let of_workload =
+            |workload: &Workload| WorkloadLifetimes(all.by_ref().take(workload.clients() as usize).collect());
+        self.workloads.iter().map(of_workload).collect()
     }
 
     /// Checks the clients and the times of a step that starts clients or stops them gracefully.
@@ -225,9 +252,21 @@ impl Scenario {
                 "a client starts once and stops once: remove 'every', or write 'client-restart'".into(),
             );
         }
+        Ok(())
+    }
 
-        for change in self.changes_of(step) {
-            self.check_member_change(&change).map_err(|message| InvalidValue::at(&["node"], message))?;
+    /// Checks that the steps which start and stop clients fit together. Each has passed [`Self::check_handover`].
+    pub(crate) fn check_member_changes(&self) -> Result<(), InvalidValue> {
+        let all = self.member_changes();
+        let numbers = ClientNumbers::of(self);
+        for (index, step) in self.timeline.iter().enumerate() {
+            if self.generated.is_some() || !step.changes_members() || self.strikes_service(step) {
+                continue;
+            }
+            let at_step = |message| InvalidValue::at(&["node"], message).within(index).within("timeline");
+            for change in Self::changes_of(step, &numbers) {
+                self.check_member_change(&change, &all).map_err(at_step)?;
+            }
         }
         Ok(())
     }
@@ -265,27 +304,28 @@ impl Scenario {
         Ok(())
     }
 
-    fn check_member_change(&self, change: &MemberChange<'_>) -> Result<(), String> {
-        let all = self.member_changes();
+    fn check_member_change(&self, change: &MemberChange<'_>, all: &[MemberChange<'_>]) -> Result<(), String> {
         for client in change.stops.into_iter().chain(change.starts) {
-            let name = self.client_name(client);
+            let name = || self.client_name(client);
             if !matches!(self.client(client).kind(), WorkloadKind::Group | WorkloadKind::Produce) {
                 return Err(format!(
-                    "gregor cannot add or remove {name}, which is not of kind \"group\" or \"produce\": write \
-                     'client-restart'"
+                    "gregor cannot add or remove {}, which is not of kind \"group\" or \"produce\": write \
+                     'client-restart'",
+                    name()
                 ));
             }
             let starts: Vec<_> = all.iter().filter(|other| other.starts == Some(client)).collect();
             let stops: Vec<_> = all.iter().filter(|other| other.stops == Some(client)).collect();
             if starts.len() > 1 || stops.len() > 1 {
-                return Err(format!("two steps start {name}, or two stop it: name another client in one of them"));
+                return Err(format!("two steps start {}, or two stop it: name another client in one of them", name()));
             }
             let stop = stops.first().and_then(|stop| stop.planned_stop());
             let is_stopped_first = starts.first().zip(stop).is_some_and(|(start, stop)| stop <= start.earliest_start());
             if is_stopped_first || change.stops == change.starts {
                 return Err(format!(
-                    "{name} does not run until a step starts it, but one stops it before: to stop it and start it \
-                     again, write 'client-restart', or 'deploy' without 'other'"
+                    "{} does not run until a step starts it, but one stops it before: to stop it and start it \
+                     again, write 'client-restart', or 'deploy' without 'other'",
+                    name()
                 ));
             }
         }

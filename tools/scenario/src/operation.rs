@@ -254,7 +254,7 @@ impl Scenario {
             AdminOperation::Reassign(tp, brokers) => {
                 self.check_partition(tp).and_then(|()| brokers.iter().try_for_each(check_broker))
             }
-            // Their rules are about all steps of a topic, which `check_topic_step` compares.
+            // Their rules are about all steps of a topic, which `check_order_of_topic_steps` compares.
             AdminOperation::CreateTopic(_) | AdminOperation::DeleteTopic(_) => Ok(()),
             AdminOperation::Grow(topic, count) => match self.check_topic_name(topic)? {
                 initial if *count < initial => Err(format!(

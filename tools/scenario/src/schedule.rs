@@ -7,6 +7,7 @@ use crate::{
     external::ServiceProgress,
     rolling_restart::RollingRestart,
 };
+use collections::SortedSet;
 use protocol::wording::counted;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -99,6 +100,12 @@ struct Trigger {
     waiting: VecDeque<StepAction>,
 }
 
+impl Trigger {
+    fn is_unfinished(&self) -> bool {
+        self.next_at.is_some() || self.condition.is_some()
+    }
+}
+
 /// The state of a timeline. `F` is a fault that the player has begun.
 #[derive(Debug)]
 pub struct Schedule<F> {
@@ -106,6 +113,9 @@ pub struct Schedule<F> {
     scenario: Box<Scenario>,
     /// The trigger of each step of its timeline.
     triggers: Vec<Trigger>,
+    /// The `armed_at` and the index of each trigger that can still become due. The work of a wakeup then follows the steps
+    /// whose time has come, and not the length of the timeline.
+    unfinished: SortedSet<(u64, usize)>,
     active: Vec<ActiveFault<F>>,
     omitted: Vec<OmittedStep>,
     struck: StruckHosts,
@@ -124,6 +134,7 @@ impl<F: PlayedFault> Schedule<F> {
         let mut schedule = Self {
             scenario: Box::new(scenario.clone()),
             triggers: Vec::new(),
+            unfinished: SortedSet::new(),
             active: Vec::new(),
             omitted: Vec::new(),
             struck: StruckHosts::new(),
@@ -149,6 +160,8 @@ impl<F: PlayedFault> Schedule<F> {
             Trigger { condition, armed_at, next_at, ..Trigger::default() }
         };
         self.triggers = self.scenario.timeline.iter().map(trigger).collect();
+        let unfinished = self.triggers.iter().enumerate().filter(|(_, trigger)| trigger.is_unfinished());
+        self.unfinished = unfinished.map(|(index, trigger)| (trigger.armed_at, index)).collect();
         self.round = round;
         self.ends_at = now + self.scenario.duration.nanos();
     }
@@ -182,9 +195,20 @@ impl<F: PlayedFault> Schedule<F> {
         &self.scenario
     }
 
-    /// Returns the action of the step with this index if the player must execute it now. Ask for each in order, after
-    /// executing the previous one, which may make its condition hold. Ask until there is none: a step has an action for
-    /// each of its clients. Those of a `deploy` are due one after another, and the others at once.
+    fn armed(&self, now: u64) -> impl Iterator<Item = usize> {
+        self.unfinished.range(..=(now, usize::MAX)).map(|(_, index)| *index)
+    }
+
+    /// Returns the indexes of the steps that may be due now, in the order of the file.
+    pub fn armed_steps(&self, now: u64) -> Vec<usize> {
+        let mut indexes = Vec::from_iter(self.armed(now));
+        indexes.sort_unstable();
+        indexes
+    }
+
+    /// Returns the action of the step with this index if the player must execute it now. Ask for each of
+    /// [`Self::armed_steps`], after executing the previous one, which may make its condition hold. Ask until there is none:
+    /// a step has an action for each of its clients. Those of a `deploy` are due one after another, and the others at once.
     pub fn take_due(&mut self, index: usize, now: u64, measure: Measurer<'_>) -> Option<StepAction> {
         let step = &self.scenario.timeline[index];
         let trigger = &mut self.triggers[index];
@@ -209,6 +233,9 @@ impl<F: PlayedFault> Schedule<F> {
             (false, true) => step.every.map(|every| now + every.nanos()),
             (false, false) => Some(due_at),
         };
+        if !trigger.is_unfinished() {
+            self.unfinished.remove(&(trigger.armed_at, index));
+        }
         action
     }
 
@@ -284,7 +311,7 @@ impl<F: PlayedFault> Schedule<F> {
 
     /// Returns the conditions that steps and faults are waiting for.
     pub fn polled(&self, now: u64) -> impl Iterator<Item = &Condition> {
-        let armed = self.triggers.iter().filter(move |trigger| trigger.armed_at <= now);
+        let armed = self.armed(now).map(|index| &self.triggers[index]);
         let until = self.active.iter().filter_map(|active| active.until.as_ref());
         armed.filter_map(|trigger| trigger.condition.as_ref()).chain(until).map(|watch| &watch.condition)
     }
@@ -296,7 +323,8 @@ impl<F: PlayedFault> Schedule<F> {
 
     /// Returns when the player must ask again.
     pub fn next_wakeup(&self, now: u64) -> u64 {
-        let of_steps = self.triggers.iter().filter_map(|it| it.next_at.or(it.condition.as_ref().map(|_| it.armed_at)));
+        let next_armed = self.unfinished.range((now + 1, 0)..).next().map(|(armed_at, _)| *armed_at);
+        let of_steps = self.armed(now).filter_map(|index| self.triggers[index].next_at).chain(next_armed);
         let of_faults = self.active.iter().filter_map(|active| active.ends_at);
         let tick = self.polled(now).next().map(|_| now + TICK_NS);
         of_steps.chain(of_faults).chain(tick).filter(|at| *at > now).fold(self.ends_at, u64::min)
@@ -304,7 +332,7 @@ impl<F: PlayedFault> Schedule<F> {
 
     /// Returns whether the timeline has ended. That of a service ends once nothing is left that could happen.
     pub fn is_over(&self, now: u64, service: Option<ServiceProgress>) -> bool {
-        let mut pending = self.triggers.iter().filter(|it| it.next_at.is_some() || it.condition.is_some());
+        let mut pending = self.unfinished.iter().map(|(_, index)| &self.triggers[*index]);
         match service {
             _ if now >= self.ends_at => true,
             None => false,
@@ -448,6 +476,21 @@ mod tests {
         ] {
             assert_eq!(play(keys, 0, None), (expected.into(), Vec::new()), "{keys}");
         }
+    }
+
+    #[test]
+    fn player_is_asked_only_about_steps_whose_time_has_come_in_the_order_of_the_file() {
+        let text = "title = 't'\nduration = '10s'\ntopic = [{ name = 'a' }]\n\
+                    timeline = [{ at = '2s', restart = 1 }, { at = '1s', every = '3s', restart = 2 }, \
+                                { at = '7s', restart = 3 }]";
+        let mut schedule = Schedule::<Option<RollingRestart>>::new(&Scenario::parse(text).unwrap(), 0);
+        assert_eq!((schedule.armed_steps(0), schedule.next_wakeup(0)), (vec![], SECOND));
+        assert_eq!(schedule.armed_steps(2 * SECOND), [0, 1]);
+
+        for index in [0, 1] {
+            assert!(schedule.take_due(index, 2 * SECOND, &|_| None).is_some());
+        }
+        assert_eq!((schedule.armed_steps(2 * SECOND), schedule.next_wakeup(2 * SECOND)), (vec![1], 5 * SECOND));
     }
 
     #[test]

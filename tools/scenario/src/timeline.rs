@@ -379,7 +379,6 @@ impl Scenario {
         let at = |key| move |message: String| InvalidValue::at(&[key], message);
         self.check_topic_step(step).map_err(at("operation"))?;
         self.check_restart_properties(step)?;
-        self.check_step_name(step).map_err(at("name"))?;
         for (key, condition) in step.conditions().filter(|_| is_scripted) {
             self.check_condition(condition).map_err(at(key))?;
         }

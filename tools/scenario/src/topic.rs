@@ -138,7 +138,18 @@ impl Scenario {
         Ok(())
     }
 
-    pub(crate) fn check_topic(&self, index: usize, topic: &TopicSpec) -> Result<(), InvalidValue> {
+    /// Returns the replicas of all partitions of a topic, with each number cut to what [`Self::check_topic`] allows.
+    pub(crate) fn replicas_within_range(&self, topic: &TopicSpec) -> u64 {
+        let replicas = i32::from(self.replicas(topic)).min(self.cluster.brokers).max(1);
+        topic.partitions.clamp(1, PARTITIONS_MAX) as u64 * replicas as u64
+    }
+
+    /// Checks a topic, and adds its name to those of the `earlier` ones.
+    pub(crate) fn check_topic<'a>(
+        &self,
+        topic: &'a TopicSpec,
+        earlier: &mut SortedSet<&'a str>,
+    ) -> Result<(), InvalidValue> {
         let fail = |key, message: String| Err(InvalidValue::at(&[key], message));
         let name = &topic.name;
         let replicas = self.replicas(topic);
@@ -149,7 +160,7 @@ impl Scenario {
         if name.starts_with("__") {
             return fail("name", format!("'{name}' is the name of an internal topic: remove the underscores"));
         }
-        if self.topics[..index].iter().any(|earlier| earlier.name == *name) {
+        if !earlier.insert(name) {
             return fail("name", format!("the topic '{name}' is defined twice: remove one"));
         }
         if !(1..=PARTITIONS_MAX).contains(&topic.partitions) {

@@ -2,7 +2,7 @@
 //!
 //! Every topic has a `[[topic]]`. It exists from the start, unless the first step about it creates it.
 
-use crate::{AdminOperation, Scenario, TimelineStep, TopicSpec, Workload, WorkloadKind, error::unknown};
+use crate::{AdminOperation, InvalidValue, Scenario, TimelineStep, TopicSpec, Workload, WorkloadKind, error::unknown};
 use metadata::config::broker_keys;
 use std::{ops::Range, time::Duration};
 
@@ -99,12 +99,23 @@ impl Scenario {
                  in workloads of kind \"produce\", \"consume\" and \"group\""
             ));
         }
-        for pair in self.steps_of_topic(name).windows(2) {
-            if pair[0].creates_topic() == pair[1].creates_topic() {
-                return Err(format!("the step '{}' happens twice in a row: remove one", pair[0]));
+        Ok(())
+    }
+
+    /// Checks that the steps of each topic create it and delete it in turn.
+    pub(crate) fn check_order_of_topic_steps(&self) -> Result<(), InvalidValue> {
+        let mut steps = Vec::from_iter(self.timeline.iter().enumerate().filter(|(_, it)| it.changed_topic().is_some()));
+        steps.sort_by_key(|(_, step)| (step.changed_topic(), step.earliest_time()));
+        for ((_, earlier), (index, later)) in steps.iter().zip(steps.iter().skip(1)) {
+            if earlier.changed_topic() != later.changed_topic() {
+                continue;
             }
-            if pair[0].earliest_time() == pair[1].earliest_time() {
-                return Err(format!("'{}' and '{}' have the same time: give one a later 'at'", pair[0], pair[1]));
+            let fail = |message| Err(InvalidValue::at(&["operation"], message).within(index).within("timeline"));
+            if earlier.creates_topic() == later.creates_topic() {
+                return fail(format!("the step '{earlier}' happens twice in a row: remove one"));
+            }
+            if earlier.earliest_time() == later.earliest_time() {
+                return fail(format!("'{earlier}' and '{later}' have the same time: give one a later 'at'"));
             }
         }
         Ok(())

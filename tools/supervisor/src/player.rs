@@ -147,7 +147,7 @@ impl Player {
             self.evaluate(&mut monitor);
             let ended = self.schedule.take_ended(at, &|measure| self.setup.measure(measure));
             self.end_faults(ended).await;
-            for index in 0..self.schedule.steps().len() {
+            for index in self.schedule.armed_steps(at) {
                 while let Some(action) = self.take_due(index, at) {
                     if let Err(reason) = Box::pin(self.execute(index, action)).await {
                         self.omit(index, &reason);

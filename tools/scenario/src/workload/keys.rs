@@ -21,10 +21,9 @@ use toml::{
     de::{DeTable, DeValue, ValueDeserializer},
 };
 
-/// Checks each `[[workload]]` in the text of the scenario file with this name.
-pub(crate) fn check(file: &str, text: &str) -> Result<(), ScenarioError> {
-    let root = DeTable::parse(text).map_err(|error| ScenarioError::from_toml(file, text, &error))?;
-    let workloads = root.get_ref().get("workload").and_then(|value| value.get_ref().as_array());
+/// Checks each `[[workload]]` in the `root` table of the scenario file with this name and text.
+pub(crate) fn check(file: &str, text: &str, root: &DeTable<'_>) -> Result<(), ScenarioError> {
+    let workloads = root.get("workload").and_then(|value| value.get_ref().as_array());
     for workload in workloads.into_iter().flatten() {
         let kind = check_keys(workload, text).map_err(|mistake| ScenarioError {
             file: file.into(),

@@ -18,6 +18,48 @@ const STORED_BYTES_MAX: f64 = 1e9;
 const RECORDS_MAX: f64 = 1e6;
 const PROCESSING_TIME_MAX: Duration = Duration::from_secs(3_600);
 
+impl Scenario {
+    /// Checks that a run has room for what all clients write. An error is at the first workload that counts.
+    pub(crate) fn check_written_records(&self) -> Result<(), InvalidValue> {
+        let at = |index: usize, key| move |message| InvalidValue::at(&[key], message).within(index).within("workload");
+        if let Some(index) = self.workloads.iter().position(|workload| workload.record_bytes().is_some()) {
+            self.check_stored_bytes().map_err(at(index, "record_bytes"))?;
+        }
+        if let Some(index) = self.workloads.iter().position(|workload| workload.traffic().is_some()) {
+            self.check_record_count().map_err(at(index, "rate_per_s"))?;
+        }
+        Ok(())
+    }
+
+    fn check_stored_bytes(&self) -> Result<(), String> {
+        let total: f64 = (1..).zip(self.clients()).map(|(number, client)| client.stored_bytes(self, number)).sum();
+        let limit = STORED_BYTES_MAX * f64::from(self.limit_factor());
+        if total <= limit {
+            return Ok(());
+        }
+        Err(format!(
+            "the replicas would store {:.1} GB, but a run has room for {} GB: lower 'record_bytes', 'rate_per_s', \
+             'records' or 'duration', or write limit_factor = {} at the top",
+            total / 1e9,
+            limit / 1e9,
+            (total / STORED_BYTES_MAX).ceil()
+        ))
+    }
+
+    fn check_record_count(&self) -> Result<(), String> {
+        let total: f64 = (1..).zip(self.clients()).map(|(number, client)| client.records_of(self, number)).sum();
+        let limit = RECORDS_MAX * f64::from(self.limit_factor());
+        if total <= limit || self.service().is_some() {
+            return Ok(());
+        }
+        Err(format!(
+            "the clients would write {total} records, but a run has room for {limit}: lower 'rate_per_s', 'records' or \
+             'duration', or write limit_factor = {} at the top",
+            (total / RECORDS_MAX).ceil()
+        ))
+    }
+}
+
 impl Workload {
     /// Checks the workload, and that the scenario has what it needs.
     pub(crate) fn check(&self, scenario: &Scenario) -> Result<(), InvalidValue> {
@@ -85,42 +127,18 @@ impl Workload {
         if let Some(id) = self.settings().bootstrap.iter().find(|id| !(1..=brokers).contains(*id)) {
             return fail("bootstrap", format!("broker {id} does not exist: write ids from 1 to {brokers}"));
         }
-        self.check_record_bytes(scenario).or_else(|message| fail("record_bytes", message))?;
-        self.check_record_count(scenario).or_else(|message| fail("rate_per_s", message))
+        if self.record_bytes().is_some_and(|bytes| !(RecordTag::BYTES as u32..=RECORD_BYTES_MAX).contains(&bytes)) {
+            return fail(
+                "record_bytes",
+                format!("'record_bytes' must be from {} to {RECORD_BYTES_MAX}", RecordTag::BYTES),
+            );
+        }
+        Ok(())
     }
 
-    fn check_record_bytes(&self, scenario: &Scenario) -> Result<(), String> {
-        let Some(bytes) = self.record_bytes() else { return Ok(()) };
-        if !(RecordTag::BYTES as u32..=RECORD_BYTES_MAX).contains(&bytes) {
-            return Err(format!("'record_bytes' must be from {} to {RECORD_BYTES_MAX}", RecordTag::BYTES));
-        }
-        let total: f64 =
-            (1..).zip(scenario.clients()).map(|(number, client)| client.stored_bytes(scenario, number)).sum();
-        let limit = STORED_BYTES_MAX * f64::from(scenario.limit_factor());
-        if total <= limit {
-            return Ok(());
-        }
-        Err(format!(
-            "the replicas would store {:.1} GB, but a run has room for {} GB: lower 'record_bytes', 'rate_per_s', \
-             'records' or 'duration', or write limit_factor = {} at the top",
-            total / 1e9,
-            limit / 1e9,
-            (total / STORED_BYTES_MAX).ceil()
-        ))
-    }
-
-    fn check_record_count(&self, scenario: &Scenario) -> Result<(), String> {
-        let total: f64 =
-            (1..).zip(scenario.clients()).map(|(number, client)| client.records_of(scenario, number)).sum();
-        let limit = RECORDS_MAX * f64::from(scenario.limit_factor());
-        if total <= limit || self.traffic().is_none() || scenario.service().is_some() {
-            return Ok(());
-        }
-        Err(format!(
-            "the clients would write {total} records, but a run has room for {limit}: lower 'rate_per_s', 'records' or \
-             'duration', or write limit_factor = {} at the top",
-            (total / RECORDS_MAX).ceil()
-        ))
+    /// Returns the number of clients, cut to what [`Self::check`] allows.
+    pub(crate) fn clients_within_range(&self) -> i32 {
+        self.clients().clamp(1, CLIENTS_MAX)
     }
 
     /// Returns how many records one client writes at most.
