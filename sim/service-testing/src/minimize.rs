@@ -15,6 +15,7 @@ use sim::{
     external::ServiceProfile,
     run::{FailureKind, RunOutcome},
 };
+use std::cell::RefCell;
 
 /// How often a candidate must fail to be accepted, or pass to be rejected.
 const VOTES: usize = 2;
@@ -50,8 +51,8 @@ pub struct Minimization<'a> {
     /// The name of the failure to keep.
     pub failure: String,
     runner: ServiceRunner,
-    /// The original scenario, with the outputs to expect.
-    scenario: Scenario,
+    /// The smallest scenario that has failed so far, with the outputs to expect.
+    best: RefCell<Scenario>,
     profile: ServiceProfile,
     deadline: time::Instant,
     on_progress: &'a dyn Fn(String),
@@ -97,15 +98,27 @@ impl<'a> Minimization<'a> {
             }
         }
         let profile = measured.service.unwrap_or_default().profile;
-        Ok(failure.map(|failure| Self { failure, runner, scenario, profile, deadline, on_progress }))
+        Ok(failure.map(|failure| Self {
+            failure,
+            runner,
+            best: RefCell::new(scenario),
+            profile,
+            deadline,
+            on_progress,
+        }))
     }
 
     /// Runs the candidates, and measures how often the best one fails.
     pub async fn run(&self) -> Result<MinimizedService, MinimizationError> {
-        let reduced = shrink::scripted(&self.reduce(self.scenario.clone()).await?);
+        let reduced = shrink::scripted(&self.reduce().await?);
         let is_minimal = time::now() < self.deadline;
         let (scenario, (failed, runs)) = self.steady(reduced, &self.profile).await?;
         Ok(MinimizedService { scenario, is_minimal, failed, runs, total_runs: self.runner.started.get() })
+    }
+
+    /// Returns the smallest scenario that has failed, even if [`Self::run`] has not finished.
+    pub fn into_best(self) -> Scenario {
+        shrink::scripted(&self.best.into_inner())
     }
 
     async fn fails_once(&self, scenario: &Scenario) -> Result<bool, MinimizationError> {
@@ -122,12 +135,18 @@ impl<'a> Minimization<'a> {
         Ok(votes[1] == VOTES)
     }
 
-    async fn reduce(&self, mut best: Scenario) -> Result<Scenario, MinimizationError> {
+    async fn reduce(&self) -> Result<Scenario, MinimizationError> {
+        let mut best = self.best.borrow().clone();
         let mut rejected = Vec::new();
         while let Some(candidate) = shrink::smaller(&best).into_iter().find(|candidate| !rejected.contains(candidate)) {
             let steps = counted(best.timeline.len(), "step");
             (self.on_progress)(format!("{} runs; the best scenario has {steps}", self.runner.started.get()));
-            if self.fails(&candidate).await? { best = candidate } else { rejected.push(candidate) }
+            if self.fails(&candidate).await? {
+                self.best.replace(candidate.clone());
+                best = candidate;
+            } else {
+                rejected.push(candidate);
+            }
         }
         Ok(best)
     }

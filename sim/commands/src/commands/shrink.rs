@@ -6,7 +6,7 @@ use super::{
     results, services,
 };
 use crate::progress::Progress;
-use analysis::batch::{driver, folder, minimize::Minimization, runner::ScenarioRunner, saving};
+use analysis::batch::{driver, folder, interruption, minimize::Minimization, runner::ScenarioRunner, saving};
 use cli::output::{CliError, table};
 use runtime::{task::block_on_real, time};
 use sim::{
@@ -18,7 +18,10 @@ use sim::{
         token::{ReplayToken, SimJob},
     },
 };
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 /// How many times the minimized scenario must reproduce the failure.
 const CONFIRMATION_RUNS: usize = 3;
@@ -96,10 +99,12 @@ impl ShrinkArgs {
             let duration = shrinker.best.duration;
             progress.set(format!("{} candidates tried; the best has {steps} in {duration}", shrinker.evaluated));
         };
-        let is_complete = search.reduce(&mut shrinker, &show).await.map_err(cli_error)?;
+        let is_complete =
+            unless_interrupted(search.reduce(&mut shrinker, &show).await).map_err(cli_error)? == Some(true);
         let best = folder::with_run(shrinker.best.clone(), job);
         let best = if is_complete { saving::allowing_a_fix(best) } else { best };
-        let best = saving::requiring_its_faults(best).await.map_err(cli_error)?;
+        let best =
+            unless_interrupted(saving::requiring_its_faults(best.clone()).await).map_err(cli_error)?.unwrap_or(best);
         let title = match failure.kind {
             // The title stays after the fix, so it keeps what the scenario should show.
             FailureKind::Expectation => format!("{MINIMIZED} {}: {}", run.describe(), scenario.title),
@@ -110,7 +115,11 @@ impl ShrinkArgs {
         progress.set("confirming the result");
         // A file that has changed may already have the fix.
         let confirmed = if has_changed_files { minimized.clone() } else { saved };
-        let reruns = search.runner.run(&vec![confirmed; CONFIRMATION_RUNS], &|_| {}).await.map_err(cli_error)?;
+        let reruns = search.runner.run(&vec![confirmed; CONFIRMATION_RUNS], &|_| {}).await;
+        let Some(reruns) = unless_interrupted(reruns).map_err(cli_error)? else {
+            drop(progress);
+            return Ok(report_interruption(&minimized, &self.out_file));
+        };
         let reproduced = reruns.iter().filter(|outcome| search.has_same_failure(outcome)).count();
         drop(progress);
         print!("\n{}\n", comparison_table((&scenario, &first), (&minimized, &reruns[0])));
@@ -125,6 +134,21 @@ impl ShrinkArgs {
         println!("pin:    gregor sim pin {argument} --name NAME");
         Ok(if reproduced == CONFIRMATION_RUNS { 0 } else { EXIT_NOT_REPRODUCED })
     }
+}
+
+/// Turns the error with which Ctrl-C ends some runs into `None`.
+pub fn unless_interrupted<T, E>(result: Result<T, E>) -> Result<Option<T>, E> {
+    match result {
+        Err(_) if interruption::check().is_err() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Prints where an interrupted search has saved its best scenario, and returns the exit code.
+pub fn report_interruption(best: &Scenario, path: &Path) -> u8 {
+    let steps = results::counted(best.timeline.len(), "step");
+    println!("interrupted: {} has the smallest failing scenario so far, with {steps}", path.display());
+    interruption::EXIT_INTERRUPTED
 }
 
 /// Returns whether this command has written the text of a file. The quotes around a title depend on what it contains.

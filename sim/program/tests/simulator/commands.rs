@@ -551,3 +551,23 @@ fn interrupted_run_reports_what_has_finished_and_leaves_no_temporary_file() {
     assert!(project.read("junit.xml").contains("tests=\"2\""));
     assert_eq!(fs::read_dir(temporary.path()).unwrap().count(), 0);
 }
+
+#[test]
+fn interrupted_shrink_writes_a_scenario_that_fails_and_leaves_no_temporary_file() {
+    let project = Project::new();
+    let temporary = tempfile::tempdir().unwrap();
+    let mut command = Command::new(program());
+    command.args(["sim", "shrink", "ci/orders.toml", "-j1"]).current_dir(project.0.path());
+    let mut child = command.env("TMPDIR", temporary.path()).stdout(Stdio::piped()).spawn().unwrap();
+
+    let mut output = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(output.any(|line| line.starts_with("Searching for up to")));
+    assert!(Command::new("sh").arg("-c").arg(format!("kill -INT {}", child.id())).status().unwrap().success());
+    assert_eq!(
+        Vec::from_iter(output),
+        ["interrupted: shrunk.toml has the smallest failing scenario so far, with 1 step"]
+    );
+    assert_eq!(child.wait().unwrap().code(), Some(130));
+    assert_eq!(fs::read_dir(temporary.path()).unwrap().count(), 0);
+    assert!(project.sim("replay shrunk.toml", 1).0.contains("lost"));
+}

@@ -1,7 +1,7 @@
 //! `gregor sim shrink` with a service.
 
 use crate::{
-    commands::{EXIT_NOT_REPRODUCED, cli_error, replay::LocatedRun, results},
+    commands::{EXIT_NOT_REPRODUCED, cli_error, replay::LocatedRun, results, shrink},
     progress::Progress,
 };
 use analysis::batch::saving;
@@ -29,15 +29,20 @@ pub async fn minimize(
     };
     let failure = search.failure.clone();
     progress.suspend(|| println!("Searching for a smaller scenario in which the service also fails with '{failure}'."));
-    let MinimizedService { scenario: best, is_minimal, failed, runs, total_runs } =
-        search.run().await.map_err(explain)?;
-    drop(search);
+    let minimized = shrink::unless_interrupted(search.run().await).map_err(explain)?;
+    let title = format!("{title} ({failure})");
+    let best_so_far = search.into_best();
     drop(progress);
+    let Some(MinimizedService { scenario: best, is_minimal, failed, runs, total_runs }) = minimized else {
+        let best = Scenario { title, ..best_so_far };
+        run.save(&best, out, "").await?;
+        return Ok(shrink::report_interruption(&best, out));
+    };
     if failed == 0 {
         println!("Not minimized: the failure did not repeat in {runs} runs. `gregor sim replay` still shows it.");
         return Ok(EXIT_NOT_REPRODUCED);
     }
-    let best = Scenario { title: format!("{title} ({failure})"), ..best };
+    let best = Scenario { title, ..best };
     let best = if is_minimal { saving::allowing_a_fix(best) } else { best };
     run.save(&best, out, "").await?;
     let after = results::counted(best.timeline.len(), "step");
