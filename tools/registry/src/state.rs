@@ -70,6 +70,12 @@ impl RegistryState {
         }
     }
 
+    /// Returns whether replaying a record of the topic would change nothing.
+    pub(crate) fn has_replayed(&self, key: &[u8], value: Option<&[u8]>) -> bool {
+        !self.unusable.contains_key(key)
+            && matches!(LogEntry::decode(key, value), Ok(LogEntry::Change(record)) if self.reflects(&record))
+    }
+
     /// Returns whether applying the record would change nothing.
     pub(crate) fn reflects(&self, record: &Record) -> bool {
         match record {

@@ -209,8 +209,7 @@ impl Store {
             }
             if let Some(transaction) = session.write(&decision.records).await? {
                 execution.in_doubt = Some(decision.clone());
-                session.commit(transaction, decision.records).await?;
-                *self.known.lock().await = session.state();
+                session.commit(transaction, decision.records, &self.known).await?;
                 return Ok(decision.reply);
             }
             session.fence().await?;

@@ -18,8 +18,10 @@ impl Fixture {
             Err(error) => return json!(error.code as u16),
         };
         for record in decision.records {
-            self.log.push(record.encode());
+            let (key, value) = record.encode();
             self.state.apply(record);
+            assert!(self.state.has_replayed(key.as_bytes(), value.as_deref().map(str::as_bytes)), "{key}");
+            self.log.push((key, value));
         }
         for is_compacted in [false, true] {
             let mut loaded = RegistryState::default();
@@ -48,7 +50,10 @@ impl Fixture {
 
     fn append(&mut self, key: &str, value: Option<Value>) {
         let value = value.map(|value| value.to_string());
+        let before = self.state.clone();
+        let is_skipped = before.has_replayed(key.as_bytes(), value.as_deref().map(str::as_bytes));
         self.state.replay(key.as_bytes(), value.as_deref().map(str::as_bytes));
+        assert!(!is_skipped || self.state == before, "{key} has an effect");
         self.log.push((key.to_owned(), value));
     }
 }

@@ -10,7 +10,10 @@ use client::{
     Cluster, ClusterOptions, Consumer, ConsumerOptions, ConsumerRecord, IsolationLevel, Offset, PartitionIndex,
     PartitionName, ProduceError, Producer, ProducerOptions, ProducerRecord, TopicId, TransactionError,
 };
-use runtime::time::{self, Instant};
+use runtime::{
+    sync::AsyncMutex,
+    time::{self, Instant},
+};
 use std::{sync::Arc, time::Duration};
 
 const TRANSACTIONAL_ID: &str = "gregor-schema-registry";
@@ -113,8 +116,11 @@ impl Session {
         if key == TOMBSTONE_NOTICE_KEY.as_bytes() && Some(record.offset) > self.complete_until {
             return Err(Failure::reading("another registry keeps deleting from it"));
         }
-        if key != BARRIER_KEY.as_bytes() {
-            Arc::make_mut(&mut self.state).replay(key, record.value.as_deref());
+        let value = record.value.as_deref();
+        // Changing a shared state copies all of it, and most records are this registry's own, which it has applied.
+        let is_known = || Arc::strong_count(&self.state) > 1 && self.state.has_replayed(key, value);
+        if key != BARRIER_KEY.as_bytes() && !is_known() {
+            Arc::make_mut(&mut self.state).replay(key, value);
         }
         self.position = record.offset.plus(1);
         Ok(())
@@ -156,14 +162,25 @@ impl Session {
         Ok(Some(OpenTransaction { writer, last_offset }))
     }
 
-    /// Commits and applies the records. No other change lies between, so reading them later does no harm.
-    pub(super) async fn commit(&mut self, transaction: OpenTransaction, records: Vec<Record>) -> Result<(), Failure> {
+    /// Commits and applies the records, and puts the resulting state in `published`. No other change lies between, so
+    /// reading them later does no harm.
+    pub(super) async fn commit(
+        &mut self,
+        transaction: OpenTransaction,
+        records: Vec<Record>,
+        published: &AsyncMutex<Arc<RegistryState>>,
+    ) -> Result<(), Failure> {
         transaction.writer.commit_transaction().await?;
+        let mut published = published.lock().await;
         self.writer = Some(transaction.writer);
         self.complete_until = self.complete_until.max(transaction.last_offset);
+
+        // Without this other owner, the state is changed in place and not copied.
+        *published = Arc::default();
         for record in records {
             Arc::make_mut(&mut self.state).apply(record);
         }
+        *published = self.state();
         Ok(())
     }
 }
