@@ -57,11 +57,11 @@ use collections::SortedMap;
 use partitioner::StickyPartitioner;
 use protocol::compression::Compression;
 use protocol::ids::{PartitionIndex, WallMillis};
-use protocol::record_batch::RecordHeader;
+use protocol::record_batch::{BatchBuilder, RecordHeader};
 use protocol::transaction::TransactionVersion;
 use runtime::sync::{Lock, LockRank, Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use runtime::{rand, task, time};
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -347,8 +347,7 @@ impl Producer {
             ProduceError::rejected(cause)
         };
         let partition = shared.partition_of(topic, partition, &record).await.map_err(reject)?;
-        let bytes = record.parts().bytes_max();
-        let buffer_permit = shared.buffer_permit(bytes).await.map_err(reject)?;
+        let buffer_permit = shared.buffer_permit(record.bytes_max()).await.map_err(reject)?;
         let (sender, receiver) = oneshot::channel();
         let waiter = Waiter { sender, _permit: buffer_permit };
         let mut state = shared.state.lock();
@@ -411,6 +410,10 @@ impl Drop for FlushGuard<'_> {
 }
 
 impl ProducerRecord {
+    fn bytes_max(&self) -> usize {
+        BatchBuilder::record_bytes_max(self.key.as_deref(), self.value.as_deref(), &self.headers)
+    }
+
     fn parts(&self) -> RecordParts<'_> {
         RecordParts {
             timestamp: self.timestamp.unwrap_or_else(|| WallMillis(time::wall_now())),
@@ -460,7 +463,7 @@ impl Shared {
             let available = known.partitions.iter().filter(|(_, partition)| partition.leader.is_some());
             available.map(|(index, _)| *index).collect()
         };
-        let bytes = record.parts().bytes_max();
+        let bytes = record.bytes_max();
         let mut state = self.state.lock();
         let name = state.sticky.get_key_value(topic).map_or_else(|| Arc::from(topic), |(name, _)| name.clone());
         let sticky = state.sticky.entry(Arc::clone(&name)).or_default();
@@ -476,7 +479,11 @@ impl Shared {
         }
         let share = self.options.buffer_records_max.and_then(|records| self.options.buffer_bytes.checked_div(records));
         let permits = u32::try_from(bytes.max(share.unwrap_or(0))).map_err(|_| ClientError::Stopped)?;
-        let buffer_permit = self.buffer.clone().acquire_many_owned(permits);
+        let mut buffer_permit = pin!(self.buffer.clone().acquire_many_owned(permits));
+        // Most records find room, and a timer would cost more than the rest of their way into a batch.
+        if let Poll::Ready(acquired) = poll_fn(|context| Poll::Ready(buffer_permit.as_mut().poll(context))).await {
+            return acquired.map_err(|_| ClientError::Stopped);
+        }
         let block_max = if self.options.rules.fails_when_full { Duration::ZERO } else { self.options.block_max };
         match time::timeout(block_max, buffer_permit).await {
             Ok(Ok(buffer_permit)) => Ok(buffer_permit),

@@ -4,12 +4,14 @@ mod expression;
 mod fields;
 mod jq;
 mod json;
+mod json_input;
 mod json_node;
 mod string_pattern;
 mod text_search;
 
 pub use fields::{FieldColumn, FieldFilter};
 pub use json::write_json;
+pub use json_input::read_json;
 pub use text_search::TextSearch;
 
 use crate::schema_registry::{DecodedRecord, RecordDecoder, RecordPart, UndecodedRecords};

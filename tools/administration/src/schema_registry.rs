@@ -79,7 +79,7 @@ impl RecordPart {
     }
 
     /// Returns the header in which Confluent's `HeaderSchemaIdSerializer` names the schema.
-    fn id_header(self) -> &'static str {
+    pub(crate) fn id_header(self) -> &'static str {
         match self {
             Self::Key => "__key_schema_id",
             Self::Value => "__value_schema_id",

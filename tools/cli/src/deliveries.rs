@@ -3,17 +3,13 @@
 
 use crate::output::CliError;
 use client::producer::{FutureRecordMetadata, ProduceError, RecordMetadata};
+use futures_util::FutureExt;
 use runtime::{
     sync::mpsc,
     task::{self, JoinHandle},
     time,
 };
-use std::{
-    collections::VecDeque,
-    pin::Pin,
-    task::{Context, Poll, Waker},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
 /// The number of records in flight at which [`DeliveryReporter::push`] starts to wait.
 const IN_FLIGHT_MAX: usize = 10_000;
@@ -55,9 +51,18 @@ where
 {
     let mut waiting: VecDeque<(T, F)> = VecDeque::new();
     loop {
-        let oldest = if waiting.is_empty() { queued.recv().await } else { waiting.pop_front() };
-        let Some((value, mut delivery)) = oldest else { return };
-        let outcome = time::timeout(ORDER_WAIT, &mut delivery).await.ok();
+        if waiting.is_empty() {
+            // Taking one record at a time from a full queue would wake the producer for each.
+            let mut taken = Vec::from(waiting);
+            queued.recv_many(&mut taken, IN_FLIGHT_MAX).await;
+            waiting = taken.into();
+        }
+        let Some((value, mut delivery)) = waiting.pop_front() else { return };
+        // The records of a batch complete together, so most need no timer.
+        let mut outcome = (&mut delivery).now_or_never();
+        if outcome.is_none() {
+            outcome = time::timeout(ORDER_WAIT, &mut delivery).await.ok();
+        }
         if let Some(result) = outcome {
             report(value, result);
             continue;
@@ -68,8 +73,7 @@ where
             waiting.push_back(later);
         }
         for (value, mut delivery) in std::mem::take(&mut waiting) {
-            let polled = Pin::new(&mut delivery).poll(&mut Context::from_waker(Waker::noop()));
-            let Poll::Ready(result) = polled else {
+            let Some(result) = (&mut delivery).now_or_never() else {
                 waiting.push_back((value, delivery));
                 continue;
             };

@@ -9,8 +9,9 @@ use collections::SortedMap;
 use sim::scenario::TimeSpan;
 use std::{any::TypeId, time::Duration};
 
-/// The options that take another value below one command, because users know them so from Kafka's scripts.
-const OTHER_VALUES: [(&str, &str); 3] = [
+/// The options that take another value below one command, because users know them so from Kafka's scripts or rpk.
+const OTHER_VALUES: [(&str, &str); 4] = [
+    ("gregor produce", "--key <TEXT>"),
     ("gregor topic", "--config <KEY=VALUE>"),
     ("gregor group", "--topic <TOPIC[:PARTITION,..]>"),
     ("gregor mirror", "--topic <REGEX>"),

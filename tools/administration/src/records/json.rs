@@ -31,7 +31,7 @@ pub fn write_json(decoded: &DecodedRecord<'_>, delivery_count: Option<i16>, out:
     for (name, (bytes, decoding)) in parts {
         match decoding {
             Decoding::Json { text, .. } => {
-                write!(out, r#","{name}":"#)?;
+                write_name(out, name)?;
                 out.write_all(text)?;
             }
             Decoding::Plain | Decoding::Failed(_) => write_field(out, name, &bytes.map(|it| LossyText(it)))?,
@@ -58,12 +58,18 @@ pub fn write_json(decoded: &DecodedRecord<'_>, delivery_count: Option<i16>, out:
 }
 
 fn write_field(out: &mut dyn io::Write, name: &str, value: &impl Serialize) -> io::Result<()> {
-    write!(out, r#","{name}":"#)?;
+    write_name(out, name)?;
     Ok(serde_json::to_writer(out, value)?)
 }
 
+fn write_name(out: &mut dyn io::Write, name: &str) -> io::Result<()> {
+    out.write_all(b",\"")?;
+    out.write_all(name.as_bytes())?;
+    out.write_all(b"\":")
+}
+
 /// Bytes as [`String::from_utf8_lossy`] shows them.
-struct LossyText<'a>(&'a [u8]);
+pub(super) struct LossyText<'a>(pub(super) &'a [u8]);
 
 impl fmt::Display for LossyText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -76,7 +82,10 @@ impl fmt::Display for LossyText<'_> {
 
 impl Serialize for LossyText<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        match str::from_utf8(self.0) {
+            Ok(text) => serializer.serialize_str(text),
+            Err(_) => serializer.collect_str(self),
+        }
     }
 }
 
@@ -89,10 +98,10 @@ impl Serialize for Base64Text<'_> {
 }
 
 /// The last header with each key, in the order in which the keys first occur.
-struct LastHeaders<'a>(Vec<&'a RecordHeader>);
+pub(super) struct LastHeaders<'a>(Vec<&'a RecordHeader>);
 
 impl<'a> LastHeaders<'a> {
-    fn new(headers: &'a [RecordHeader]) -> Self {
+    pub(super) fn new(headers: &'a [RecordHeader]) -> Self {
         let mut last: SortedMap<&str, &RecordHeader> = headers.iter().map(|it| (it.key.as_str(), it)).collect();
         Self(headers.iter().filter_map(|it| last.remove(it.key.as_str())).collect())
     }

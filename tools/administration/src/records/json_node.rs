@@ -141,7 +141,8 @@ impl<'a> JsonNode<'a> {
         split_values(self.between('[', ']')).map(Self::Json)
     }
 
-    fn fields(self) -> Box<dyn Iterator<Item = (Cow<'a, str>, Self)> + 'a> {
+    /// Returns the names and the values in an object, in order. Any other value has none.
+    pub(super) fn fields(self) -> Box<dyn Iterator<Item = (Cow<'a, str>, Self)> + 'a> {
         if let Self::Object(fields) = self {
             return Box::new(fields.iter().map(|(name, value)| (Cow::Borrowed(*name), *value)));
         }

@@ -1,5 +1,6 @@
 //! `gregor produce`: a console producer that sends one record per line of standard input.
 
+mod input;
 mod transactional;
 
 use super::{BootstrapArgs, Intent};
@@ -15,13 +16,13 @@ use administration::schema_registry::{RecordPart, SchemaChoice, SchemaEncoder};
 use client::{
     RecordHeader,
     cluster::{Cluster, ClusterOptions},
-    producer::{Acks, Producer, ProducerOptions, ProducerRecord},
+    producer::{Acks, Producer, ProducerOptions},
 };
 use collections::SortedMap;
+use input::{InputFormat, InputRecords, LineFormat};
 use protocol::ids::PartitionIndex;
-use runtime::{sync::mpsc, task::block_on_real};
+use runtime::task::block_on_real;
 use std::{
-    io,
     process::ExitCode,
     sync::{
         Arc,
@@ -29,13 +30,10 @@ use std::{
     },
 };
 
-/// The number of lines that are read ahead of the producer.
-const LINES_AHEAD: usize = 256;
-
 /// Produce one record per line of standard input
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :\n  echo hello | gregor produce orders -H trace-id=42 -H source=shell\n  gregor produce orders --transactional-id import < orders.txt\n  gregor produce orders --value-schema order.avsc < orders.jsonl"
+    after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :\n  echo k1: | gregor produce orders --key-separator : --tombstone\n  echo hello | gregor produce orders -H trace-id=42 -H source=shell\n  gregor produce orders --transactional-id import < orders.txt\n  gregor produce orders --value-schema order.avsc < orders.jsonl\n  gregor consume orders --from-beginning --exit --raw -o json | gregor produce copy --input-format json"
 )]
 #[command(group = clap::ArgGroup::new("schemas").multiple(true))]
 #[command(mut_arg("schema_registry", |option| option.requires("schemas")))]
@@ -47,9 +45,18 @@ pub struct ProduceArgs {
     /// Partition to produce to (default: chosen by the key, or any partition if there is no key)
     #[arg(long, short)]
     partition: Option<i32>,
-    /// Separator between the key and the value in each line
-    #[arg(long, short = 'K', value_name = "TEXT")]
+    /// Format of each line
+    #[arg(long, value_name = "FORMAT", default_value = "text")]
+    input_format: InputFormat,
+    /// Key of all records
+    #[arg(long, short, value_name = "TEXT", conflicts_with = "key_separator")]
+    key: Option<String>,
+    /// Separator between the key and the value in each line; blank lines are then skipped
+    #[arg(long, short = 'K', value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
+    /// Write an empty value as null, which deletes its key in a compacted topic. An empty key becomes null too
+    #[arg(long, short = 'Z')]
+    tombstone: bool,
     /// Add this header to each record; can be repeated
     #[arg(long = "header", short = 'H', value_name = "KEY=VALUE", value_parser = header)]
     headers: Vec<RecordHeader>,
@@ -64,12 +71,10 @@ pub struct ProduceArgs {
     #[arg(long, value_name = "SCHEMA", value_parser = schema, group = "schemas")]
     value_schema: Option<SchemaChoice>,
     /// The same for each key; a file is registered as TOPIC-key
-    #[arg(long, value_name = "SCHEMA", value_parser = schema, group = "schemas", requires = "key_separator")]
+    #[arg(long, value_name = "SCHEMA", value_parser = schema, group = "schemas")]
     key_schema: Option<SchemaChoice>,
     #[command(flatten)]
     registry: RegistryOption,
-    #[arg(skip)]
-    encoders: SortedMap<RecordPart, SchemaEncoder>,
     #[command(flatten)]
     transactional: transactional::TransactionalArgs,
 }
@@ -100,11 +105,12 @@ impl ProduceArgs {
             "all" | "-1" => Acks::All,
             other => return Err(CliError::usage(format!("invalid --acks value '{other}': expected 0, 1 or all"))),
         };
+        self.check_input_options()?;
         block_on_real(async move {
             let session = self.bootstrap.connect(Intent::Change).await?;
             let partition = self.partition.map(PartitionIndex);
             session.watch(Dependency::Read(self.topic.clone(), partition), self.check_topic(&session)).await?;
-            self.load_schemas(&session).await?;
+            let encoders = self.load_schemas(&session).await?;
             let defaults = ProducerOptions::default();
             let options = ProducerOptions {
                 acks,
@@ -116,6 +122,7 @@ impl ProduceArgs {
                 ..defaults
             };
             let cluster = Cluster::new(ClusterOptions { allow_auto_topic_creation: true, ..session.options() });
+            let input = InputRecords::read(self.line_format(encoders), options.request_bytes)?;
             let producer = Producer::new(cluster, options);
             let state = DeliveryState::default();
             let dependency = Dependency::Write(self.topic.clone(), partition);
@@ -123,10 +130,10 @@ impl ProduceArgs {
                 let coordinator = Dependency::Transactions(vec![id.clone()], Access::Change);
                 session.watch(coordinator, transactional::initialize(&producer)).await?;
                 session
-                    .watch_stream(&dependency, &state.activity, transactional::produce(&self, &producer, &state))
+                    .watch_stream(&dependency, &state.activity, transactional::produce(&self, input, &producer, &state))
                     .await
             } else {
-                session.watch_stream(&dependency, &state.activity, self.produce(&producer, &state)).await
+                session.watch_stream(&dependency, &state.activity, self.produce(input, &producer, &state)).await
             };
             // The records of an abandoned producer fail when it is dropped, which needs no report.
             let has_failed = state.has_failed.swap(true, Ordering::Relaxed);
@@ -148,15 +155,16 @@ impl ProduceArgs {
         Ok(())
     }
 
-    async fn produce(&self, producer: &Producer, state: &DeliveryState) -> Result<(), CliError> {
-        let mut lines = read_lines()?;
+    async fn produce(
+        &self,
+        mut input: InputRecords,
+        producer: &Producer,
+        state: &DeliveryState,
+    ) -> Result<(), CliError> {
         let deliveries = self.report_deliveries(state);
         let sent = async {
-            for number in 1.. {
-                let Some(line) = lines.recv().await.filter(|_| !state.has_failed.load(Ordering::Relaxed)) else {
-                    break;
-                };
-                let record = self.record(number, &line?)?;
+            while let Some(entry) = input.next().await.filter(|_| !state.has_failed.load(Ordering::Relaxed)) {
+                let (number, record) = entry?;
                 let pending = state.activity.begin();
                 let delivery = producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await?;
                 deliveries.push((number, pending), delivery).await;
@@ -170,7 +178,8 @@ impl ProduceArgs {
     }
 
     /// Gets the schemas of the keys and of the values from the registry, or registers them.
-    async fn load_schemas(&mut self, session: &Session) -> Result<(), CliError> {
+    async fn load_schemas(&mut self, session: &Session) -> Result<SortedMap<RecordPart, SchemaEncoder>, CliError> {
+        let mut encoders = SortedMap::new();
         for (part, choice) in [(RecordPart::Key, self.key_schema.take()), (RecordPart::Value, self.value_schema.take())]
         {
             let Some(choice) = choice else { continue };
@@ -178,26 +187,34 @@ impl ProduceArgs {
             let subject = part.subject(&self.topic);
             let cluster_id = session.cluster_id();
             let load = move || choice.encoder(&location.client(cluster_id.as_deref())?, &subject);
-            self.encoders.insert(part, runtime::task::blocking(load).await??);
+            encoders.insert(part, runtime::task::blocking(load).await??);
         }
-        Ok(())
+        Ok(encoders)
     }
 
-    fn record(&self, number: u64, line: &[u8]) -> Result<ProducerRecord, CliError> {
-        let line = line.strip_suffix(b"\r").unwrap_or(line);
-        let encode = |part: RecordPart, text: &[u8]| {
-            let encoded = self.encoders.get(&part).map_or_else(|| Ok(text.to_vec()), |encoder| encoder.encode(text));
-            encoded.map_err(|why| CliError::new(format!("line {number}: the {} {why}", part.name())))
-        };
-        let record = |value: Vec<u8>| ProducerRecord { headers: self.headers.clone(), ..ProducerRecord::value(value) };
-        let Some(separator) = self.key_separator.as_deref().map(str::as_bytes) else {
-            return encode(RecordPart::Value, line).map(record);
-        };
-        let at = line.windows(separator.len().max(1)).position(|window| window == separator);
-        let at =
-            at.ok_or_else(|| CliError::new(format!("no key separator in line '{}'", String::from_utf8_lossy(line))))?;
-        let key = encode(RecordPart::Key, &line[..at])?;
-        Ok(record(encode(RecordPart::Value, &line[at + separator.len()..])?).with_key(key))
+    fn line_format(&self, encoders: SortedMap<RecordPart, SchemaEncoder>) -> LineFormat {
+        LineFormat {
+            input_format: self.input_format,
+            key: self.key.clone().map(Into::into),
+            key_separator: self.key_separator.clone(),
+            is_empty_null: self.tombstone,
+            headers: self.headers.clone(),
+            encoders,
+        }
+    }
+
+    /// Refuses the options that do not fit the format of the input.
+    fn check_input_options(&self) -> Result<(), CliError> {
+        let has_keys = self.key.is_some() || self.key_separator.is_some();
+        match self.input_format {
+            InputFormat::Json if has_keys || self.tombstone => Err(CliError::usage(
+                "a record in JSON has its own key, and null for a tombstone: remove --key, --key-separator and --tombstone",
+            )),
+            InputFormat::Text if self.key_schema.is_some() && !has_keys => {
+                Err(CliError::usage("--key-schema needs keys: add --key-separator, --key or --input-format json"))
+            }
+            InputFormat::Json | InputFormat::Text => Ok(()),
+        }
     }
 
     /// Prints the first delivery error, and with `--verbose` each offset.
@@ -216,16 +233,4 @@ impl ProduceArgs {
             Ok(_) | Err(_) => {}
         })
     }
-}
-
-/// Reads standard input on a thread that does not delay the exit of the process.
-fn read_lines() -> io::Result<mpsc::Receiver<io::Result<Vec<u8>>>> {
-    let (sender, lines) = mpsc::channel(LINES_AHEAD);
-    let request_bytes = ProducerOptions::default().request_bytes;
-    let read = move || {
-        let mut lines = crate::input_lines::lines(io::stdin().lock(), request_bytes);
-        drop(lines.try_for_each(|line| sender.blocking_send(line)));
-    };
-    runtime::task::spawn_detached_thread("stdin", read)?;
-    Ok(lines)
 }

@@ -266,6 +266,29 @@ fn produce_delivers_lines_before_invalid_line() {
 }
 
 #[test]
+fn produce_writes_tombstones_and_copies_what_consume_prints_as_json() {
+    let nodes = TestCluster::start("round-trip", 1);
+    let records = |topic: &str| nodes.ok(&format!("consume {topic} --from-beginning --exit -o json"));
+    for topic in ["orders", "copy"] {
+        nodes.ok(&format!("topic create {topic} -p 1"));
+    }
+    nodes.produce("orders -K : -Z", "\u{feff}a:1\r\n\r\na:\r\n\r\n");
+    nodes.produce("orders -k b --tombstone --transactional-id once", "\n");
+    let binary = r#"{"key_base64": "/wo=", "value_base64": "AAr+", "headers_base64": [["h", "/w=="], ["h", null]]}"#;
+    nodes.produce("orders --input-format json", binary);
+
+    let original = records("orders");
+    let expected = [r#""key":"a","value":"1""#, r#""key":"a","value":null"#, r#""key":"b","value":null"#, r#""AAr+""#];
+    assert_eq!(original.lines().count(), expected.len(), "{original}");
+    assert!(original.lines().zip(expected).all(|(line, part)| line.contains(part)), "{original}");
+
+    nodes.produce("copy --input-format json", &original);
+    let from_timestamp = |line: &str| line.split_once("timestamp").expect("a record has one").1.to_owned();
+    let [copied, original] = [records("copy"), original].map(|all| Vec::from_iter(all.lines().map(from_timestamp)));
+    assert_eq!(copied, original);
+}
+
+#[test]
 fn produce_reports_delivery_error_before_end_of_input() {
     let nodes = TestCluster::start("delivery", 1);
     nodes.ok("topic create orders --config cleanup.policy=compact");

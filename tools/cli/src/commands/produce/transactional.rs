@@ -1,16 +1,15 @@
 //! `gregor produce --transactional-id`: writes the input in one transaction, or in one for every N records.
 
-use super::{DeliveryState, ProduceArgs, read_lines};
+use super::{DeliveryState, ProduceArgs, input::InputRecords};
 use crate::{deliveries::DeliveryReporter, output::CliError, session::PendingWork};
 use client::{Producer, TransactionError};
 use metadata::config::duration;
 use protocol::ids::PartitionIndex;
 use runtime::{
-    sync::mpsc,
     task::TerminationSignals,
     time::{self, Instant},
 };
-use std::{io, num::NonZeroU64, pin::pin, sync::atomic::Ordering, time::Duration};
+use std::{num::NonZeroU64, pin::pin, sync::atomic::Ordering, time::Duration};
 
 /// The wait for a signal at the end of the input. Ctrl-C also ends the program that writes to the pipe, and the
 /// truncated input must not be committed.
@@ -39,10 +38,10 @@ pub struct TransactionalArgs {
 struct TransactionWriter<'a> {
     arguments: &'a ProduceArgs,
     producer: &'a Producer,
-    lines: mpsc::Receiver<io::Result<Vec<u8>>>,
+    input: InputRecords,
     deliveries: DeliveryReporter<(u64, PendingWork)>,
     state: &'a DeliveryState,
-    /// The number of lines that were passed to the producer.
+    /// The number of the last line that was passed to the producer.
     sent: u64,
 }
 
@@ -52,7 +51,12 @@ pub async fn initialize(producer: &Producer) -> Result<(), CliError> {
 }
 
 /// Produces all input. An error names the lines that are committed.
-pub async fn produce(arguments: &ProduceArgs, producer: &Producer, state: &DeliveryState) -> Result<(), CliError> {
+pub async fn produce(
+    arguments: &ProduceArgs,
+    input: InputRecords,
+    producer: &Producer,
+    state: &DeliveryState,
+) -> Result<(), CliError> {
     let mut signal = pin!(TerminationSignals::install()?.received());
     let signals = TerminationSignals::install()?;
     let mut stop_timeout = pin!(async {
@@ -60,7 +64,7 @@ pub async fn produce(arguments: &ProduceArgs, producer: &Producer, state: &Deliv
         time::sleep(STOP_TIMEOUT).await;
     });
     let deliveries = arguments.report_deliveries(state);
-    let mut writer = TransactionWriter { arguments, producer, lines: read_lines()?, deliveries, state, sent: 0 };
+    let mut writer = TransactionWriter { arguments, producer, input, deliveries, state, sent: 0 };
     let result = loop {
         let committed = if arguments.transactional.abort { 0 } else { writer.sent };
         let transaction = async {
@@ -104,28 +108,28 @@ impl TransactionWriter<'_> {
         // The coordinator's timeout starts with the first record.
         let mut deadline: Option<Instant> = None;
         for _ in 0..transactional.transaction_records.map_or(u64::MAX, NonZeroU64::get) {
-            let line = runtime::select! {
+            let entry = runtime::select! {
                 () = time::sleep_until(deadline.unwrap_or_else(time::now)), if deadline.is_some() => {
                     return Err(CliError::new(format!(
                         "the transaction took longer than {timeout:?} (raise --transaction-timeout, or commit sooner \
                          with --transaction-records)"
                     )));
                 }
-                line = self.lines.recv() => line,
+                entry = self.input.next() => entry,
             };
             if self.state.has_failed.load(Ordering::Relaxed) {
                 return Err(CliError::new("a record was not delivered"));
             }
-            let Some(line) = line else {
+            let Some(entry) = entry else {
                 self.producer.flush().await;
                 time::sleep(SIGNAL_WAIT).await;
                 return Ok(false);
             };
-            let record = self.arguments.record(self.sent + 1, &line?)?;
+            let (number, record) = entry?;
             let pending = self.state.activity.begin();
             let delivery = self.producer.enqueue(topic, partition.map(PartitionIndex), record).await?;
             deadline.get_or_insert_with(|| time::now() + timeout);
-            self.sent += 1;
+            self.sent = number;
             self.deliveries.push((self.sent, pending), delivery).await;
         }
         self.producer.flush().await;
