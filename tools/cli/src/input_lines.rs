@@ -48,13 +48,13 @@ impl<R: BufRead> InputLines<R> {
 
     /// Refuses UTF-16, whose line breaks would be cut in half. Binary records may start with the bytes of its mark.
     fn check_line_break(&mut self, end: usize) -> io::Result<()> {
-        let is_utf16 = if self.buffer.starts_with(b"\xff\xfe") && end % 2 == 0 {
+        let is_utf16 = if self.buffer.starts_with(b"\xff\xfe") && end.is_multiple_of(2) {
             while self.buffer.len() == end + 1 && !self.has_ended {
                 self.read_more()?;
             }
             self.buffer[end..].starts_with(b"\n\0")
         } else {
-            self.buffer.starts_with(b"\xfe\xff") && end % 2 == 1 && self.buffer[..=end].ends_with(b"\0\n")
+            self.buffer.starts_with(b"\xfe\xff") && !end.is_multiple_of(2) && self.buffer[..=end].ends_with(b"\0\n")
         };
         if is_utf16 {
             return Err(io::Error::other(
