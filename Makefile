@@ -40,7 +40,7 @@ IMAGE_FILE = $(DIST)/gregor-image-$(VERSION)-$(shell uname -m).tar
 .PHONY: help build server simulator release install dist static image cluster quick test test-threads test-clusters \
 	test-sim-clusters test-crates test-examples test-slow check check-format check-lints dist-image packages draft-release check-packages check-workflows \
 	check-production check-scripts check-installed check-chart check-docs check-alerts deny scenarios sweep score mutants interop conformance calibrate upgrade-test deb \
-	interop-searches book testkit bench bench-partitions bench-growth bench-cold-reads bench-simulator soak check-bench check-bench-lints fmt fix bless verify clean
+	interop-searches book testkit bench bench-partitions bench-growth bench-cold-reads bench-simulator bench-commands soak check-bench check-bench-lints fmt fix bless verify clean
 
 # A line that starts with `##@` is a heading, and the text after `##` describes a target.
 help:
@@ -234,6 +234,9 @@ bench-growth: release ## Measure large groups, transactions and compaction at se
 
 bench-cold-reads: release ## Compare reads from tiered storage with local ones; needs minio; ARGS='--partitions 100'
 	tests/bench/cold-reads $(ARGS)
+
+bench-commands: release ## Measure the commands, the console, the registry and the test libraries; needs kcat and jq; ARGS='--cases produce'
+	tests/bench/commands $(ARGS)
 
 bench-simulator: build ## Compare the simulator's CPU time and memory with another build; ARGS='--old FILE --cases usual'
 	tests/bench/simulator $(ARGS)

@@ -1,0 +1,7 @@
+module gregor/bench
+
+go 1.22
+
+require gregor/gregortest v0.0.0
+
+replace gregor/gregortest => ../../../../testkit/go
