@@ -6,6 +6,7 @@ mod login;
 mod oauth;
 mod plain;
 pub mod scram;
+mod signing_key;
 
 pub use login::{ClientExchange, SaslLogin};
 

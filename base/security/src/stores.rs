@@ -3,10 +3,10 @@
 //! The contents decide the format, not `ssl.keystore.type`: Java also reads a PKCS#12 file whose type is given as JKS.
 
 mod jks;
+mod pkcs12;
 
 use crate::settings::{SecurityConfigError, SecuritySettings};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 pub(crate) const KEYSTORE: &str = "ssl.keystore.location";
@@ -31,13 +31,9 @@ pub(crate) fn identity(settings: &SecuritySettings) -> Result<Option<Identity>, 
     let identity = if file.starts_with(jks::MAGIC) {
         jks::identity(&file, store_password, key_password.or(store_password).unwrap_or_default())
     } else if let Some(text) = as_pem(&file) {
-        pem_certificates(text).and_then(|chain| Ok((chain, pem_key(text, key_password)?)))
+        pem_certificates(&text).and_then(|chain| Ok((chain, pem_key(&text, key_password)?)))
     } else {
-        pkcs12(&file, store_password).and_then(|store| {
-            let (_, entry) = store.private_key_chain().ok_or(NO_KEY)?;
-            let chain = entry.certs().iter().map(|certificate| certificate.as_der().to_vec().into()).collect();
-            Ok((chain, PrivateKeyDer::Pkcs8(entry.key().as_der().to_vec().into())))
-        })
+        pkcs12::identity(&file, store_password.unwrap_or_default(), key_password)
     };
     identity.map(Some).map_err(|reason| settings.error(KEYSTORE, reason))
 }
@@ -54,15 +50,9 @@ pub(crate) fn trusted(
     let certificates = if file.starts_with(jks::MAGIC) {
         jks::trusted(&file, password)
     } else if let Some(text) = as_pem(&file) {
-        pem_certificates(text)
+        pem_certificates(&text)
     } else {
-        // As in Java, a key entry contributes its own certificate, but not its issuers.
-        let certificate = |(_, entry): (&String, &KeyStoreEntry)| match entry {
-            KeyStoreEntry::Certificate(certificate) => Some(certificate.as_der().to_vec().into()),
-            KeyStoreEntry::PrivateKeyChain(key) => key.certs().first().map(|own| own.as_der().to_vec().into()),
-            KeyStoreEntry::Secret(_) => None,
-        };
-        pkcs12(&file, password).map(|store| store.entries().filter_map(certificate).collect())
+        pkcs12::trusted(&file, password.unwrap_or_default())
     };
     match certificates {
         Ok(none) if none.is_empty() => {
@@ -89,13 +79,8 @@ fn inline<'a>(
 
 const NO_KEY: &str = "has no private key with a certificate";
 
-fn pkcs12(file: &[u8], password: Option<&str>) -> Result<KeyStore, String> {
-    KeyStore::from_pkcs12(file, password.unwrap_or_default(), Pkcs12ImportPolicy::Strict)
-        .map_err(|error| format!("has a wrong password, or is not a PEM, PKCS#12 or JKS file: {error}"))
-}
-
-fn as_pem(file: &[u8]) -> Option<&str> {
-    std::str::from_utf8(file).ok().filter(|text| text.contains("-----BEGIN "))
+fn as_pem(file: &[u8]) -> Option<String> {
+    Some(runtime::text::decode(file)).filter(|text| text.contains("-----BEGIN "))
 }
 
 /// Returns the label and the encoded contents of each block. A value from a properties file has no line breaks, so
@@ -131,33 +116,9 @@ fn pem_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>,
         "ENCRYPTED PRIVATE KEY" => {
             let der = decode(contents)?;
             let password = password.ok_or("has an encrypted key: set ssl.key.password")?;
-            let key =
-                Pkcs12Archive::from_pkcs12(&as_pkcs12(&der), password).ok().and_then(|mut archive| archive.keys.pop());
-            let key = key
-                .ok_or_else(|| format!("has a key that ssl.key.password does not decrypt: correct it, or {convert}"))?;
-            Ok(PrivateKeyDer::Pkcs8(key.key.as_der().to_vec().into()))
+            pkcs12::decrypt_key(&der, password)
+                .ok_or_else(|| format!("has a key that ssl.key.password does not decrypt: correct it, or {convert}"))
         }
         _ => Ok(PrivateKeyDer::Pkcs8(decode(contents)?.into())),
     }
-}
-
-/// Wraps an `EncryptedPrivateKeyInfo` in a PKCS#12 file (RFC 7292). Its reader also knows PBE-SHA1-3DES, which Kafka
-/// users have because older Java versions read nothing else.
-fn as_pkcs12(encrypted_key: &[u8]) -> Vec<u8> {
-    const DATA: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x01";
-    const SHROUDED_KEY_BAG: &[u8] = b"\x06\x0b\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01\x02";
-    const VERSION: &[u8] = b"\x02\x01\x03";
-    let sequence = 0x30;
-    let explicit = 0xa0;
-    let octets = 0x04;
-    let der = |tag: u8, parts: &[&[u8]]| {
-        let contents = parts.concat();
-        let length: Vec<u8> = contents.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0).collect();
-        let long_form = (contents.len() > 0x7f).then_some(0x80 | length.len() as u8);
-        [&[tag], long_form.as_slice(), &length, &contents].concat()
-    };
-    let list_as_data =
-        |element: Vec<u8>| der(sequence, &[DATA, &der(explicit, &[&der(octets, &[&der(sequence, &[&element])])])]);
-    let bag = der(sequence, &[SHROUDED_KEY_BAG, &der(explicit, &[encrypted_key])]);
-    der(sequence, &[VERSION, &list_as_data(list_as_data(bag))])
 }

@@ -160,9 +160,10 @@ impl TokenSource {
         }
         let response: Value = serde_json::from_str(&document).unwrap_or_default();
         let token = response["access_token"].as_str().ok_or("the response has no access_token")?.to_owned();
-        let after = |millis_per_second| {
-            now.saturating_add(response["expires_in"].as_i64().unwrap_or(0).saturating_mul(millis_per_second))
-        };
+        // Microsoft Entra's first endpoint writes the number as a string.
+        let lifetime = &response["expires_in"];
+        let seconds = lifetime.as_i64().or_else(|| lifetime.as_str()?.parse().ok()).unwrap_or(0);
+        let after = |millis_per_second| now.saturating_add(seconds.saturating_mul(millis_per_second));
         *self.cached.lock() = Some((token.clone(), after(500), after(1_000)));
         Ok(token)
     }

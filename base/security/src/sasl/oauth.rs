@@ -3,15 +3,15 @@
 //! Unlike Kafka, a listener never accepts an unsigned token, and it requires an expected issuer and audience: without
 //! them, a token that the provider issued for any other service would be valid here.
 
-use super::{OAUTHBEARER, SaslFailure, SaslStep};
+use super::{
+    OAUTHBEARER, SaslFailure, SaslStep,
+    signing_key::{self, SigningKey},
+};
 use crate::{
     remote::DocumentSource,
     settings::{SecurityConfigError, SecuritySettings},
 };
-use jsonwebtoken::{
-    AlgorithmFamily, DecodingKey, Validation,
-    jwk::{Jwk, PublicKeyUse},
-};
+use jsonwebtoken::Validation;
 use runtime::{
     sync::{Lock, LockRank},
     time::{self, Instant},
@@ -22,8 +22,7 @@ use std::{sync::Arc, time::Duration};
 /// The least time between two requests for the JWKS, which a client can cause with an unknown key id.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
-/// Public keys, each with its id.
-type Keys = Arc<[(Option<String>, DecodingKey)]>;
+type Keys = Arc<[SigningKey]>;
 
 pub(super) struct TokenValidator {
     source: DocumentSource,
@@ -95,14 +94,9 @@ impl TokenValidator {
 
     fn fetch(&self) -> Result<Keys, String> {
         let document: Value = serde_json::from_str(&self.source.get()?).map_err(|error| error.to_string())?;
-        // One key of an unknown type must not hide the others. A symmetric key would let its readers issue tokens.
-        let key = |value: &Value| {
-            let jwk: Jwk = serde_json::from_value(value.clone()).ok()?;
-            let key = DecodingKey::from_jwk(&jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
-            (jwk.common.public_key_use != Some(PublicKeyUse::Encryption)).then_some((jwk.common.key_id, key))
-        };
+        // One key of an unknown type must not hide the others.
         let keys = document["keys"].as_array().ok_or("the document has no array 'keys'")?;
-        Ok(keys.iter().filter_map(key).collect())
+        Ok(keys.iter().filter_map(SigningKey::from_jwk).collect())
     }
 
     fn store(&self, fetched: Result<Keys, String>) {
@@ -143,8 +137,8 @@ impl TokenValidator {
     }
 
     fn claims(&self, token: &str) -> Result<Value, String> {
-        let header = jsonwebtoken::decode_header(token).map_err(|error| error.to_string())?;
-        let mut validation = Validation::new(header.alg);
+        let header = signing_key::header(token)?;
+        let mut validation = Validation::default();
         validation.set_required_spec_claims(&["exp", "iss", "aud"]);
         validation.set_issuer(&[&self.issuer]);
         validation.set_audience(&self.audiences);
@@ -152,13 +146,10 @@ impl TokenValidator {
         validation.validate_nbf = true;
         let keys = self.cache.lock().keys.clone();
         let mut error = None;
-        for (_, key) in keys
-            .iter()
-            .filter(|(id, key)| (header.kid.is_none() || *id == header.kid) && key.family() == header.alg.family())
-        {
-            match jsonwebtoken::decode(token, key, &validation) {
-                Ok(verified) => return Ok(verified.claims),
-                Err(cause) => error = Some(cause.to_string()),
+        for key in keys.iter().filter(|key| key.fits(&header)) {
+            match key.verify(token, &header, validation.clone()) {
+                Ok(claims) => return Ok(claims),
+                Err(cause) => error = Some(cause),
             }
         }
         Err(error.unwrap_or_else(|| {

@@ -33,6 +33,7 @@ fn stores_of_keytool_and_openssl_give_same_principal_as_in_java() {
     for (key_store, trust_store) in [
         ("keystore.jks", "truststore.p12"),
         ("keystore.p12", "certificate.pem"),
+        ("two-passwords.p12", "two-passwords.p12"),
         ("encrypted.pem", "truststore.jks"),
         ("encrypted-3des.pem", "keystore.jks"),
     ] {
@@ -61,6 +62,8 @@ fn wrong_password_is_reported_with_key_and_without_password() {
         ("keystore.jks", "hunter2", "key-secret"),
         ("keystore.jks", "store-secret", "hunter2"),
         ("keystore.p12", "hunter2", "hunter2"),
+        ("two-passwords.p12", "store-secret", "hunter2"),
+        ("two-passwords.p12", "hunter2", "key-secret"),
         ("encrypted.pem", "hunter2", "hunter2"),
     ] {
         let path = data(file);
