@@ -2,6 +2,7 @@
 
 use super::{ObjectError, ObjectListing, ObjectVersion, PutCondition};
 use bytes::Bytes;
+use collections::SortedMap;
 use object_store::{
     ClientConfigKey, ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig, UpdateVersion,
     aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey},
@@ -30,12 +31,23 @@ static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
 
 pub(super) struct S3Store {
     client: Arc<AmazonS3>,
-    prefix: String,
+    prefix: Path,
 }
 
 impl S3Store {
     /// `location` is the URL without its scheme.
     pub(super) fn open(location: &str) -> Result<Self, ObjectError> {
+        let variables = std::env::vars_os()
+            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+            .collect();
+        let (builder, prefix) = Self::configure(location, &variables)?;
+        Ok(Self { client: Arc::new(builder.build().map_err(convert)?), prefix })
+    }
+
+    fn configure(
+        location: &str,
+        variables: &SortedMap<String, String>,
+    ) -> Result<(AmazonS3Builder, Path), ObjectError> {
         let (path, query) = location.split_once('?').unwrap_or((location, ""));
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         if location.contains('@') {
@@ -45,7 +57,7 @@ impl S3Store {
             return Err(failed("write s3://BUCKET/PREFIX, and the address of a server as ?endpoint=http://HOST:PORT"));
         }
 
-        let mut builder = AmazonS3Builder::from_env()
+        let mut builder = from_variables(variables)
             .with_bucket_name(bucket)
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             .with_disable_bulk_delete(true)
@@ -54,17 +66,22 @@ impl S3Store {
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             builder = match parameter.split_once('=') {
                 Some(("region", region)) => builder.with_region(region),
-                Some(("endpoint", url)) if url.starts_with("https://") => builder.with_endpoint(url),
-                Some(("endpoint", url)) if url.starts_with("http://") => {
-                    builder.with_endpoint(url).with_allow_http(true)
-                }
+                // Of the client's two keys for an endpoint, this one takes precedence.
+                Some(("endpoint", url)) => builder.with_config(AmazonS3ConfigKey::S3Endpoint, url),
                 _ => {
                     return Err(failed("the parameters of the URL are region=REGION and endpoint=http(s)://HOST:PORT"));
                 }
             };
         }
         check_settings(&builder)?;
-        Ok(Self { client: Arc::new(builder.build().map_err(convert)?), prefix: prefix.to_owned() })
+        if endpoint(&builder).is_some_and(|url| url.starts_with("http://")) {
+            builder = builder.with_allow_http(true);
+        }
+        Ok((builder, parse_prefix(prefix)?))
+    }
+
+    fn path(&self, key: &str) -> Path {
+        self.prefix.parts().chain(Path::from(key).parts()).collect()
     }
 
     /// Sends a request, and once more if the server has closed the connection. MinIO does so without notice after each
@@ -74,7 +91,7 @@ impl S3Store {
         key: &str,
         request: impl FnOnce(Arc<AmazonS3>, Path) -> Request + Clone,
     ) -> Result<T, ObjectError> {
-        let path = Path::from(format!("{}/{key}", self.prefix));
+        let path = self.path(key);
         let first = request.clone()(self.client.clone(), path.clone());
         match run(first).await {
             Err(ObjectError::Failed(reason)) if CLOSED_CONNECTION.iter().any(|text| reason.contains(text)) => {}
@@ -116,14 +133,50 @@ impl S3Store {
     pub(super) async fn list(&self, folder: &str) -> Result<ObjectListing, ObjectError> {
         let found =
             self.send(folder, |client, path| async move { client.list_with_delimiter(Some(&path)).await }).await?;
+        // "Create folder" in S3's console writes an empty object with the folder's own name and a slash.
+        let own_path = self.path(folder);
+        let objects = found.objects.iter().map(|object| &object.location).filter(|path| **path != own_path);
         Ok(ObjectListing {
             folders: found.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect(),
-            objects: found.objects.iter().filter_map(|object| object.location.filename()).map(str::to_owned).collect(),
+            objects: objects.filter_map(Path::filename).map(str::to_owned).collect(),
         })
     }
 
     pub(super) async fn delete(&self, key: &str) -> Result<(), ObjectError> {
         self.send(key, |client, path| async move { client.delete(&path).await }).await
+    }
+}
+
+/// Reads the `AWS_` variables. As in Amazon's SDKs, an empty one is not set, and the endpoints can be switched off.
+fn from_variables(variables: &SortedMap<String, String>) -> AmazonS3Builder {
+    let ignores_endpoints =
+        variables.get("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    let mut builder = AmazonS3Builder::new();
+    for (name, value) in variables.iter().filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()) {
+        match name.to_ascii_lowercase().parse() {
+            Ok(AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint) if ignores_endpoints => {}
+            Ok(key) => builder = builder.with_config(key, value),
+            Err(_) => {}
+        }
+    }
+    builder
+}
+
+fn endpoint(builder: &AmazonS3Builder) -> Option<String> {
+    let general = || builder.get_config_value(&AmazonS3ConfigKey::Endpoint);
+    builder.get_config_value(&AmazonS3ConfigKey::S3Endpoint).or_else(general)
+}
+
+/// Returns the prefix exactly as it is written, because a bucket's policy and other tools look for the objects there.
+/// A character that Amazon advises against is refused. The escape that the message offers in its place is the name under
+/// which version 0.2.0 stored the objects.
+fn parse_prefix(written: &str) -> Result<Path, ObjectError> {
+    let parts: Vec<&str> = written.split('/').filter(|part| !part.is_empty()).collect();
+    let prefix = parts.join("/");
+    let escaped = Path::from(written).to_string();
+    match Path::parse(&prefix) {
+        Ok(path) if escaped.replace("%25", "%") == prefix => Ok(path),
+        _ => Err(failed(&format!("the prefix has a character that is not safe in S3's keys: write {escaped}"))),
     }
 }
 
@@ -143,7 +196,7 @@ fn check_settings(builder: &AmazonS3Builder) -> Result<(), ObjectError> {
     if builder.get_config_value(&AmazonS3ConfigKey::Region).is_some_and(|region| !is_name(&region)) {
         return Err(failed("the region is invalid: write one such as eu-central-1"));
     }
-    if builder.get_config_value(&AmazonS3ConfigKey::Endpoint).is_some_and(|endpoint| !is_endpoint(&endpoint)) {
+    if endpoint(builder).is_some_and(|endpoint| !is_endpoint(&endpoint)) {
         return Err(failed("the endpoint is invalid: write http://HOST:PORT or https://HOST:PORT"));
     }
     Ok(())
@@ -273,5 +326,28 @@ mod tests {
     fn error_keeps_code_and_drops_url_and_body() {
         let message = "PUT https://host/a?token=x 403 Forbidden: <Error><Code>InvalidAccessKeyId</Code><Key>x</Key>";
         assert_eq!(without_secrets(message), "PUT 403 Forbidden: InvalidAccessKeyId");
+    }
+
+    #[test]
+    fn endpoint_of_url_comes_before_those_of_variables() {
+        let chosen = |location, variables: &[(&str, &str)]| {
+            let variables = variables.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+            S3Store::configure(location, &variables).map(|(builder, _)| endpoint(&builder))
+        };
+        let general = ("AWS_ENDPOINT_URL", "http://general");
+        let specific = ("AWS_ENDPOINT_URL_S3", "http://specific");
+        assert_eq!(chosen("b?endpoint=http://own", &[general, specific]), Ok(Some("http://own".into())));
+        assert_eq!(chosen("b", &[general, specific]), Ok(Some(specific.1.into())));
+        assert_eq!(chosen("b", &[general, (specific.0, "")]), Ok(Some(general.1.into())));
+        assert_eq!(chosen("b", &[general, specific, ("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")]), Ok(None));
+        assert!(chosen("b", &[(specific.0, "minio:9000")]).is_err());
+    }
+
+    #[test]
+    fn prefix_is_stored_as_written_or_refused() {
+        for (written, stored) in [("", ""), ("a//b c/", "a/b c"), ("team%7Ea", "team%7Ea")] {
+            assert_eq!(parse_prefix(written).unwrap().as_ref(), stored);
+        }
+        assert!(parse_prefix("team~a").unwrap_err().to_string().ends_with("write team%7Ea"));
     }
 }

@@ -23,6 +23,7 @@ use storage::remote::{MANIFEST_NAME, Manifest, OWNER_NAME, OwnerRecord};
 
 /// For the elections that never reached a manifest, but whose leader epochs clients may have seen.
 const LEADER_EPOCH_MARGIN: i32 = 1_000;
+const RETRY_PAUSES_MS: [u64; 4] = [100, 300, 900, 2_700];
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the leaders may take to claim their manifests.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(60);
@@ -159,7 +160,7 @@ fn check_retention(topic: &StoredTopic, overrides: &[(String, String)], now: Wal
 async fn check_unused(store: &ObjectStore, topic: &StoredTopic, now: WallMillis) -> Result<(), CliError> {
     for cluster in subfolders(store, "").await? {
         let key = format!("{cluster}/{OWNER_NAME}");
-        let Some((bytes, _)) = request(store.get(&key)).await? else { continue };
+        let Some((bytes, _)) = request(|| store.get(&key)).await? else { continue };
         let owner = OwnerRecord::decode(&bytes).map_err(|error| CliError::new(format!("cannot use {key}: {error}")))?;
         if owner.uses(&topic.folder.to_string(), now) {
             return Err(CliError::new(format!(
@@ -206,18 +207,26 @@ async fn wait_for_claims(store: &ObjectStore, source: RestoreSource) -> Result<(
     Ok(())
 }
 
-/// Returns `None` if the store has no such object.
-async fn request<T>(request: impl Future<Output = Result<T, ObjectError>>) -> Result<Option<T>, CliError> {
-    match time::timeout(REQUEST_TIMEOUT, Box::pin(request)).await {
-        Ok(Ok(response)) => Ok(Some(response)),
-        Ok(Err(ObjectError::NotFound)) => Ok(None),
-        Ok(Err(error)) => Err(CliError::new(format!("cannot read the object store: {error}"))),
-        Err(_) => Err(CliError::new("the object store does not respond")),
+/// Returns `None` if the store has no such object. A read that fails is repeated, as S3 asks for with 500 and 503.
+async fn request<T, Request: Future<Output = Result<T, ObjectError>>>(
+    send: impl Fn() -> Request,
+) -> Result<Option<T>, CliError> {
+    let mut pauses = RETRY_PAUSES_MS.into_iter().map(Duration::from_millis);
+    loop {
+        match time::timeout(REQUEST_TIMEOUT, Box::pin(send())).await {
+            Ok(Ok(response)) => return Ok(Some(response)),
+            Ok(Err(ObjectError::NotFound)) => return Ok(None),
+            Ok(Err(error)) => match pauses.next() {
+                Some(pause) => time::sleep(pause).await,
+                None => return Err(CliError::new(format!("cannot read the object store: {error}"))),
+            },
+            Err(_) => return Err(CliError::new("the object store does not respond")),
+        }
     }
 }
 
 async fn subfolders(store: &ObjectStore, folder: &str) -> Result<Vec<String>, CliError> {
-    Ok(request(store.list(folder)).await?.unwrap_or_default().folders)
+    Ok(request(|| store.list(folder)).await?.unwrap_or_default().folders)
 }
 
 async fn list_folders(store: &ObjectStore) -> Result<Vec<TopicFolder>, CliError> {
@@ -231,7 +240,7 @@ async fn list_folders(store: &ObjectStore) -> Result<Vec<TopicFolder>, CliError>
 
 async fn read_manifest(store: &ObjectStore, folder: TopicFolder, index: usize) -> Result<Option<Manifest>, CliError> {
     let key = format!("{folder}/{index}/{MANIFEST_NAME}");
-    let Some((bytes, _)) = request(store.get(&key)).await? else { return Ok(None) };
+    let Some((bytes, _)) = request(|| store.get(&key)).await? else { return Ok(None) };
     Manifest::decode(&bytes)
         .map(Some)
         .map_err(|error| CliError::new(format!("cannot use {key}: {error}; restore other topics with --folder")))
@@ -329,5 +338,12 @@ mod tests {
             assert!(error.to_string().contains("--force"), "{error}");
             check_unused(&store, &topic, WallMillis(3_600_000)).await.unwrap();
         });
+    }
+
+    #[test]
+    fn read_is_repeated_after_store_asks_to_slow_down() {
+        let responses = std::cell::RefCell::new(vec![Ok(7), Err(ObjectError::Failed("503 SlowDown".into()))]);
+        let read = request(|| std::future::ready(responses.borrow_mut().pop().unwrap()));
+        assert_eq!(runtime::task::block_on_real(read).unwrap(), Some(7));
     }
 }
