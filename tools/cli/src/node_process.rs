@@ -24,6 +24,7 @@ use std::{
     pin::pin,
     process::Command,
     sync::{Arc, OnceLock, atomic::Ordering},
+    time::Duration,
 };
 use tracing::Level;
 
@@ -82,6 +83,19 @@ pub async fn serve(
     result.map_err(|failure| name_variables(node.config().properties(), failure))
 }
 
+/// Keeps systemd from killing a node whose log recovery takes longer than `TimeoutStartSec`, only to begin it again. A
+/// hung disk has a timeout of its own.
+async fn extend_start_timeout() {
+    const INTERVAL: Duration = Duration::from_secs(10);
+    const EXTENSION_MICROS: u32 = 600_000_000;
+    loop {
+        let states = [NotifyState::ExtendTimeoutUsec(EXTENSION_MICROS), NotifyState::Status("loading the logs")];
+        // Best effort: the process may not run under systemd.
+        let _ = sd_notify::notify(&states);
+        runtime::time::sleep(INTERVAL).await;
+    }
+}
+
 async fn run(
     node: &Node,
     starting: ExitOnSignal,
@@ -98,7 +112,9 @@ async fn run(
     let health = Arc::new(OnceLock::new());
     let http = http::bind(node.config().properties()).await?;
     let _http = http.map(|listener| task::spawn("http-listener", http::serve(listener, health.clone(), stopping)));
+    let extension = task::spawn("start-timeout-extension", extend_start_timeout());
     let running = roles.start().await.map_err(start_error)?;
+    extension.abort();
     let health = health.get_or_init(|| NodeHealth {
         broker: running.broker(),
         controller: running.controller(),

@@ -42,7 +42,9 @@ impl<'a> FileSystemSync<'a> {
         // flushes it again. An `fsync` of the root would too, but could take an error that a later one must report.
         match self.disk.probe() {
             // The probe needs a free block. Failing for that would fail logs whose files are complete.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => self.disk.sync_directory(""),
+            Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+                self.disk.sync_directory("")
+            }
             probed => probed,
         }
     }

@@ -45,7 +45,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const LOST_AFTER_TIMEOUTS: u32 = 10;
 const NEVER: u64 = u64::MAX;
 /// The errors that are the fault of a device or a file system, and not of a path or a socket.
-const DEVICE_ERRORS: [Errno; 6] = [Errno::IO, Errno::NOSPC, Errno::ROFS, Errno::NXIO, Errno::NODEV, Errno::STALE];
+const DEVICE_ERRORS: [Errno; 7] =
+    [Errno::IO, Errno::NOSPC, Errno::DQUOT, Errno::ROFS, Errno::NXIO, Errno::NODEV, Errno::STALE];
 
 thread_local! {
     static OVERDUE_AFTER: Cell<Duration> = const { Cell::new(OVERDUE_AFTER_DEFAULT) };

@@ -306,7 +306,15 @@ impl RealWriteHalf {
                         slice.file.call(|file| Ok(rustix::fs::sendfile(socket, file, Some(&mut offset), count)?));
                     sent.ok_or(io::ErrorKind::Unsupported)?
                 })
-                .await?;
+                .await;
+            let sent = match sent {
+                // Some file systems and sandboxes have no `sendfile`. Its manual says to read and write instead.
+                Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
+                    self.copy_file(&piece).await?;
+                    count
+                }
+                sent => sent?,
+            };
             if sent == 0 {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the file is shorter than the slice to send"));
             }

@@ -208,7 +208,7 @@ impl SegmentDirectory {
         };
         match active.rewrite_stale_tail() {
             Ok(()) => active.durable_bytes = active.written_bytes,
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
+            Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {}
             Err(error) => return Err(error.into()),
         }
         Ok(active)
