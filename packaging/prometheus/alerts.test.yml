@@ -245,3 +245,28 @@ tests:
         exp_samples:
           - { labels: '{alertname="GregorTieredStorageFailing",instance="a"}', value: 1 }
           - { labels: '{alertname="GregorTieredStorageBehind",instance="a"}', value: 1 }
+
+  - name: an unclean election precedes the first scrape of a process, but an old one is no news after a gap
+    interval: 1m
+    input_series:
+      - { series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="a",instance="1"}', values: 0x4 stale _x16 3x8 }
+      - { series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="restarted",instance="1"}', values: 1x30 }
+      - { series: 'process_start_time_seconds{job="restarted",instance="1"}', values: 0x20 1260x9 }
+      - { series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="b",instance="1"}', values: 2x4 stale _x16 2x8 }
+      - { series: 'process_start_time_seconds{job="b",instance="1"}', values: 0x4 stale _x16 0x8 }
+    promql_expr_test:
+      - <<: *firing
+        exp_samples:
+          - { labels: '{alertname="GregorUncleanLeaderElection",job="a"}', value: 1 }
+          - { labels: '{alertname="GregorUncleanLeaderElection",job="restarted"}', value: 1 }
+
+  - name: a node stays down for longer than a day
+    interval: 1m
+    input_series:
+      - { series: 'up{job="j",instance="a"}', values: 1 0x1600 }
+      - { series: 'gregor_build_info{job="j",instance="a"}', values: 1 stale }
+    promql_expr_test:
+      - <<: *firing
+        eval_time: 26h
+        exp_samples:
+          - { labels: '{alertname="GregorNodeDown",job="j",instance="a"}', value: 1 }

@@ -4,7 +4,8 @@ groups:
   - name: gregor-availability
     rules:
       - alert: GregorNodeDown
-        expr: up == 0 and on (job, instance) last_over_time(gregor_build_info[1d])
+        # The alert's own series keeps it firing once the node has been down for a day.
+        expr: up == 0 and on (job, instance) (last_over_time(gregor_build_info[1d]) or ALERTS{alertname="GregorNodeDown"})
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -44,8 +45,21 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have a replica outside the ISR. Do not restart another broker."
       - alert: GregorUncleanLeaderElection
-        # A recovery that has compared the whole ELR and LastKnownELR does not count.
-        expr: sum by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m])) > 0
+        # A recovery that has compared the whole ELR and LastKnownELR does not count. increase() misses an election
+        # before the first scrape of a process. The second term is for a quick restart, and the third for a gap in the series.
+        expr: |
+          sum by (job) (
+            increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m]) > 0
+            or (
+              kafka_controller_controllerstats_uncleanleaderelections_total > 0
+              and on (job, instance) time() - process_start_time_seconds < 600
+            ) or (
+              kafka_controller_controllerstats_uncleanleaderelections_total > 0
+              unless kafka_controller_controllerstats_uncleanleaderelections_total offset 10m
+              unless kafka_controller_controllerstats_uncleanleaderelections_total
+                == last_over_time(kafka_controller_controllerstats_uncleanleaderelections_total[1d] offset 10m)
+            )
+          )
         labels: { severity: critical }
         annotations:
           summary: "An unclean election may have lost records. The controller's log names the partition."
