@@ -6,7 +6,7 @@ use crate::{
     world::{CoverageHits, nodes},
 };
 use protocol::wording;
-use runtime::disk::Disk;
+use runtime::text;
 use scenario::{FileContext, InvalidValue, Scenario, ScenarioError, ScenarioFile, condition::AwaitedPoint};
 use std::path::{Component, Path, PathBuf};
 
@@ -59,10 +59,9 @@ pub fn load_text(name: &str, text: &str) -> Result<ScenarioFile, ScenarioError> 
         true => path.to_owned(),
         false => path_between(Path::new(""), &parent.join(path)).display().to_string(),
     };
-    scenario::load(
-        text,
-        &FileContext { name, resolve: &resolve, read: &|path| read_text(Path::new(path)), check: &check },
-    )
+    let read = &|path: &str| text::read(Path::new(path));
+    let read_data = &|path: &str| text::read_data(Path::new(path));
+    scenario::load(text, &FileContext { name, resolve: &resolve, read, read_data, check: &check })
 }
 
 /// Loads the scenario file at `path`.
@@ -71,21 +70,7 @@ pub fn load_text(name: &str, text: &str) -> Result<ScenarioFile, ScenarioError> 
 /// The file cannot be read, or the same as [`load_text`].
 pub fn load_file(path: &str) -> Result<ScenarioFile, ScenarioError> {
     let unreadable = |message| ScenarioError { file: String::new(), line: None, message };
-    load_text(path, &read_text(Path::new(path)).map_err(unreadable)?)
-}
-
-/// Returns the text of a file. Java reads properties as ISO 8859-1, so invalid UTF-8 is replaced and not rejected.
-///
-/// # Errors
-/// Returns a message with the path if the file cannot be read.
-pub fn read_text(path: &Path) -> Result<String, String> {
-    if !path.is_file() {
-        return Err(format!("{} does not exist or is not a file", path.display()));
-    }
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let bytes = Disk::real(folder).and_then(|disk| disk.read(&name));
-    Ok(String::from_utf8_lossy(&bytes.map_err(|error| format!("{}: {error}", path.display()))?).into_owned())
+    load_text(path, &text::read(Path::new(path)).map_err(unreadable)?)
 }
 
 /// Returns the path that leads from one absolute path to another.

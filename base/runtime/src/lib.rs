@@ -41,6 +41,7 @@ pub mod raft;
 pub mod rand;
 pub mod sync;
 pub mod task;
+pub mod text;
 pub mod time;
 
 #[cfg(feature = "simulation")]

@@ -4,6 +4,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "a simulated node has no configuration files")]
 
+use runtime::text;
 use std::{
     fs::{self, File},
     io::{self, Read},
@@ -31,6 +32,15 @@ pub fn read_file(path: &str) -> io::Result<Vec<u8>> {
     Ok(contents)
 }
 
+/// Returns the text of a file that holds one secret, such as a password. Blocks.
+///
+/// # Errors
+/// The same as [`read_file`], or it cannot be decoded.
+pub fn read_secret(path: &str) -> io::Result<String> {
+    let secret = text::decode(&read_file(path)?);
+    if text::is_intact(&secret) { Ok(secret) } else { Err(io::Error::other(format!("it {}", text::NOT_UTF_8))) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -44,5 +54,15 @@ mod tests {
         file.as_file().set_len(FILE_BYTES_MAX + 1).unwrap();
         assert_eq!(read_file(path).unwrap_err().to_string(), "it is larger than 8 MiB");
         assert_eq!(read_file("/dev/zero").unwrap_err().to_string(), "it is not a regular file");
+    }
+
+    #[test]
+    fn secret_loses_its_mark_and_never_becomes_another() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().to_str().unwrap();
+        fs::write(path, "\u{feff}grün").unwrap();
+        assert_eq!(read_secret(path).unwrap(), "grün");
+        fs::write(path, b"gr\xfcn").unwrap();
+        assert!(read_secret(path).unwrap_err().to_string().ends_with(text::NOT_UTF_8));
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::settings::{JAAS_FILE, SecurityConfigError, SecuritySettings};
 use collections::SortedMap;
+use runtime::text::{self, TextFile};
 
 const JAAS_CONFIG: &str = "sasl.jaas.config";
 
@@ -42,14 +43,22 @@ fn parse(settings: &SecuritySettings, key: &str, mechanism: &str) -> Result<Logi
         return modules.and_then(|mut modules| modules.pop()).map(|(_, options)| options).ok_or_else(|| malformed(key));
     }
     let Some(file) = settings.file(JAAS_FILE)? else { return Ok(LoginOptions::new()) };
-    let mut sections = sections(&String::from_utf8_lossy(&file)).ok_or_else(|| malformed(JAAS_FILE))?;
+    let file = TextFile::new(&file).text;
+    let mut sections = sections(&file).ok_or_else(|| malformed(JAAS_FILE))?;
     let section = match settings.listener() {
         Some(name) => sections.remove(&format!("{name}.KafkaServer")).or_else(|| sections.remove("KafkaServer")),
         None => sections.remove("KafkaClient"),
     };
     let class = format!("{}loginmodule", mechanism.split('-').next().unwrap_or_default().to_lowercase());
     let module = section.into_iter().flatten().find(|(name, _)| name.to_lowercase().ends_with(&class));
-    Ok(module.map(|(_, options)| options).unwrap_or_default())
+    let options = module.map(|(_, options)| options).unwrap_or_default();
+
+    if let Some(damaged) = options.iter().flat_map(|(name, value)| [name, value]).find(|it| !text::is_intact(it)) {
+        let index = file.lines().position(|line| line.contains(damaged.as_str()));
+        let place = index.map_or("an option".into(), |index| format!("line {}", index + 1));
+        return Err(settings.error(JAAS_FILE, format!("names a file in which {place} {}", text::NOT_UTF_8)));
+    }
+    Ok(options)
 }
 
 /// Parses `Name { modules };` repeatedly.
@@ -159,5 +168,18 @@ mod tests {
             let error = options(&SecuritySettings::new([(JAAS_CONFIG, text)]), "PLAIN").unwrap_err().to_string();
             assert!(error.starts_with("sasl.jaas.config is malformed") && !error.contains("hunter2"), "{error}");
         }
+    }
+
+    #[test]
+    #[allow(clippy::disallowed_methods, reason = "a JAAS file is a real file")]
+    fn file_may_come_from_windows_but_password_must_be_decoded() {
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        let load = |password: &[u8]| {
+            let start = b"\xef\xbb\xbfKafkaClient { // \xfc\ra.PlainLoginModule required password=\"";
+            std::fs::write(&path, [start, password, b"\"; };"].concat()).unwrap();
+            options(&SecuritySettings::new([(JAAS_FILE, path.to_str().unwrap())]), "PLAIN")
+        };
+        assert_eq!(load("grün".as_bytes()).unwrap()["password"], "grün");
+        assert!(load(b"gr\xfcn").unwrap_err().reason.contains("line 2 is not UTF-8"));
     }
 }

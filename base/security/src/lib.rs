@@ -18,7 +18,7 @@ pub mod test_authority;
 mod tls;
 
 pub use client::ClientSecurity;
-pub use files::read_file;
+pub use files::{read_file, read_secret};
 pub use listener::{ListenerPeers, ListenerSecurity};
 pub use remote::https_config;
 pub use settings::{JAAS_FILE, SecurityConfigError, SecuritySettings};

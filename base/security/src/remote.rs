@@ -52,7 +52,7 @@ impl DocumentSource {
     pub(crate) fn get(&self) -> Result<String, String> {
         match self {
             Self::File(path) => match read_file(path) {
-                Ok(contents) => Ok(String::from_utf8_lossy(&contents).into_owned()),
+                Ok(contents) => Ok(runtime::text::decode(&contents)),
                 Err(error) => Err(format!("{path}: {error}")),
             },
             Self::Http(agent, url) => body(agent.get(url).call()),

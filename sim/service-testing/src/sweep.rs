@@ -28,10 +28,7 @@ use queue::PlanQueue;
 use results::{RunUnderWay, SearchEnding, SearchedRound, ServiceSearchReport, Suspect};
 use runtime::{task, time};
 use scenario::Scenario;
-use sim::{
-    external::{PassedRound, ServiceSummary},
-    loading,
-};
+use sim::external::{PassedRound, ServiceSummary};
 use std::{
     cell::{Cell, RefCell},
     path::{Path, PathBuf},
@@ -140,7 +137,7 @@ pub async fn run(
     };
     let ending = until_limit(Box::pin(search.run(scenario, limits))).await?;
     if ending != SearchEnding::Failed && search.report.borrow().rounds.is_empty() {
-        let output = loading::read_text(&search.first_log).unwrap_or_default();
+        let output = runtime::text::read(&search.first_log).unwrap_or_default();
         search.report.borrow_mut().first_output = output_paragraph("Service output".into(), &output);
     }
 

@@ -8,7 +8,9 @@ mod offsets;
 mod scope;
 
 pub use lag::PartitionLag;
-pub use offset_reset::{OffsetAdjustment, PartitionReset, ResetError, ResetTarget, group_cell, parse_plan};
+pub use offset_reset::{
+    OffsetAdjustment, PartitionReset, ResetError, ResetTarget, group_cell, other_groups_in_plan, parse_plan,
+};
 pub use offsets::{GroupKind, GroupOffsets};
 pub use scope::{ResetScope, TopicScope, by_topic};
 

@@ -1,5 +1,7 @@
 //! The properties of a Kafka client, as in the file of `--command-config`: TLS, SASL, its id, rack and timeout.
 
+mod librdkafka;
+
 use crate::{config_providers, environment, output::CliError, properties};
 use client::cluster::ClusterOptions;
 use metadata::config::{keys::ConfigScope, values::lookup_key};
@@ -9,14 +11,14 @@ use std::{path::Path, time::Duration};
 pub use supervisor::FILE_VARIABLE;
 
 /// Returns the properties in a file, if there is one, and then `overrides`. As Kafka's clients do, it expands the
-/// placeholders of config providers.
+/// placeholders of config providers. The keys of librdkafka become those of Java.
 ///
 /// # Errors
 /// The file cannot be read, or a placeholder has no value.
 pub fn read(file: Option<&Path>, overrides: &[(String, String)]) -> Result<Vec<(String, String)>, CliError> {
     let mut pairs = file.map(properties::read).transpose()?.unwrap_or_default();
     pairs.extend_from_slice(overrides);
-    config_providers::expand_client(&pairs).map_err(CliError::new)
+    librdkafka::translate(config_providers::expand_client(&pairs).map_err(CliError::new)?).map_err(CliError::new)
 }
 
 /// Returns the options of a client with these properties, of which a later one overrides an earlier one. Keys that are

@@ -107,15 +107,18 @@ impl<'a> ConfigProviders<'a> {
                 Err(format!("the path is missing: write ${{{provider}:PATH:{key}}}"))
             }
             Some("FileConfigProvider") => {
-                let text = self.read(provider, path)?;
-                let pairs = file::parse(&text).map_err(|reason| format!("{path} is invalid in {reason}"))?;
-                let found = pairs.into_iter().rfind(|(name, _)| name == key);
-                found.map(|(_, value)| value).ok_or_else(|| format!("{path} has no key {key}: add it"))
+                let text = runtime::text::decode(&self.read(provider, path, security::read_file)?);
+                let lines = file::parse_lines(&text).map_err(|reason| format!("{path} is invalid in {reason}"))?;
+                match lines.into_iter().rfind(|(_, name, _)| name == key) {
+                    Some((_, _, value)) if runtime::text::is_intact(&value) => Ok(value),
+                    Some((line, ..)) => Err(format!("line {line} of {path} {}", runtime::text::NOT_UTF_8)),
+                    None => Err(format!("{path} has no key {key}: add it")),
+                }
             }
             Some("DirectoryConfigProvider") if key.contains('/') => {
                 Err(format!("{key} is not the name of a file: write its directory before the colon"))
             }
-            Some("DirectoryConfigProvider") => self.read(provider, &format!("{path}/{key}")),
+            Some("DirectoryConfigProvider") => self.read(provider, &format!("{path}/{key}"), security::read_secret),
             Some(_) | None => Err(format!(
                 "gregor cannot load Java plug-ins: set {PROVIDERS}.{provider}.class to {PACKAGE}EnvVarConfigProvider, \
                  FileConfigProvider or DirectoryConfigProvider"
@@ -136,7 +139,7 @@ impl<'a> ConfigProviders<'a> {
     }
 
     /// Reads a file within `allowed.paths` (KIP-993), out of which neither `..` nor a symbolic link may lead.
-    fn read(&self, provider: &str, path: &str) -> Result<String, String> {
+    fn read<T>(&self, provider: &str, path: &str, read: fn(&str) -> std::io::Result<T>) -> Result<T, String> {
         let unreadable = |error: std::io::Error| format!("{path} cannot be read: {error}");
         let suffix = "param.allowed.paths";
         if let Some(allowed) = self.setting(provider, suffix) {
@@ -146,8 +149,7 @@ impl<'a> ConfigProviders<'a> {
                 return Err(format!("{path} is outside {PROVIDERS}.{provider}.{suffix}: add its directory"));
             }
         }
-        String::from_utf8(security::read_file(path).map_err(unreadable)?)
-            .map_err(|_| format!("{path} is not UTF-8: convert it"))
+        read(path).map_err(unreadable)
     }
 }
 

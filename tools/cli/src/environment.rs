@@ -35,7 +35,7 @@ pub fn jaas_file(options: &str) -> Option<&str> {
 /// A Unicode escape is invalid.
 pub fn value(text: &str) -> Result<String, String> {
     let mut line = "key=".to_owned();
-    for part in text.split_inclusive('\n') {
+    for part in text.replace("\r\n", "\n").replace('\r', "\n").split_inclusive('\n') {
         let is_continued = |part: &&str| (part.len() - part.trim_end_matches('\\').len()) % 2 == 1;
         match part.strip_suffix('\n').filter(|part| !is_continued(part)) {
             Some(part) => line.extend([part, "\\n"]),

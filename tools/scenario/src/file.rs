@@ -13,7 +13,7 @@ use crate::{
     error::unknown,
     ignored::{IgnoredProperties, NoEffect, SettingPath, settings_in},
     properties::PropertyOwner,
-    properties_file::{self, is_kafka_key},
+    properties_file::{self, NOT_UTF_8, is_kafka_key},
 };
 use collections::{SortedMap, SortedSet};
 use schemars::JsonSchema;
@@ -27,6 +27,8 @@ pub struct FileContext<'a> {
     pub resolve: &'a dyn Fn(&str) -> String,
     /// Returns the text of a file by its path from the working directory, or why it cannot be read.
     pub read: &'a dyn Fn(&str) -> Result<String, String>,
+    /// Like `read`, for samples and schemas. It also fails if a part of the file cannot be decoded.
+    pub read_data: &'a dyn Fn(&str) -> Result<String, String>,
     /// A further check of each variant, for what only the program that runs it knows.
     pub check: &'a dyn Fn(&Scenario) -> Result<(), InvalidValue>,
 }
@@ -34,7 +36,7 @@ pub struct FileContext<'a> {
 impl Default for FileContext<'_> {
     fn default() -> Self {
         let read = &|_: &str| Err("only a scenario file can name another file".into());
-        Self { name: "", resolve: &str::to_owned, read, check: &|_| Ok(()) }
+        Self { name: "", resolve: &str::to_owned, read, read_data: read, check: &|_| Ok(()) }
     }
 }
 
@@ -144,6 +146,7 @@ pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, Scena
     crate::workload::keys::check(context.name, text)?;
     let unparsed = |error| ScenarioError::from_toml(context.name, text, &error);
     let mut scenario: Scenario = toml::from_str(text).map_err(unparsed)?;
+    check_decoded(context.name, text, toml::from_str(text).map_err(unparsed)?)?;
     let written = settings_in(toml::from_str(text).map_err(unparsed)?).into_keys();
     let mut origins: Origins = written.map(|path| (path.clone(), Origin::Scenario(path))).collect();
     if !origins.contains_key(&["cluster", "defaults"].map(String::from).to_vec()) {
@@ -198,10 +201,28 @@ fn selects(key: &str, assignments: &[String]) -> bool {
 /// It could not be read, is not UTF-8, or has no value.
 pub fn sample_lines(path: &str, text: Result<String, String>) -> Result<Vec<String>, String> {
     let lines: Vec<String> = text?.lines().filter(|line| !line.trim().is_empty()).map(str::to_owned).collect();
-    if lines.is_empty() || lines.iter().any(|line| line.contains(char::REPLACEMENT_CHARACTER)) {
-        return Err(format!("{path} is empty or not UTF-8: write one value in each line"));
+    if lines.is_empty() {
+        return Err(format!("{path} is empty: write one value in each line"));
     }
     Ok(lines)
+}
+
+/// Refuses a key or a value in which the reader of the file has replaced a byte. A comment may hold anything.
+fn check_decoded(name: &str, text: &str, parsed: toml::Table) -> Result<(), ScenarioError> {
+    // The line is the first one without whose replaced bytes the file would mean something else.
+    let mut start = 0;
+    for (number, line) in (1..).zip(text.split_inclusive('\n')) {
+        let end = start + line.len();
+        if line.contains(char::REPLACEMENT_CHARACTER) {
+            let without = [&text[..start], &line.replace(char::REPLACEMENT_CHARACTER, ""), &text[end..]].concat();
+            if toml::from_str::<toml::Table>(&without).ok().as_ref() != Some(&parsed) {
+                let message = format!("this line {NOT_UTF_8}");
+                return Err(ScenarioError { file: name.into(), line: Some(number), message });
+            }
+        }
+        start = end;
+    }
+    Ok(())
 }
 
 /// The place that sets a value.
@@ -265,7 +286,7 @@ impl Loader<'_> {
 
     /// Replaces the paths in the description of a service's input with the contents of the files.
     fn read_input_files(&self, index: usize, workload: &mut Workload) -> Result<(), ScenarioError> {
-        let FileContext { resolve, read, .. } = self.context;
+        let FileContext { resolve, read_data, .. } = self.context;
         let error_at = |key: &str, message| {
             self.error(&Origin::Scenario(vec!["workload".into(), index.to_string(), key.into()]), message)
         };
@@ -275,13 +296,13 @@ impl Loader<'_> {
             _ => return Ok(()),
         };
         if let Some(path) = input.samples.take().map(|path| resolve(&path)) {
-            let lines = sample_lines(&path, read(&path));
+            let lines = sample_lines(&path, read_data(&path));
             input.values.extend(lines.map_err(|message| error_at("samples", message))?);
         }
 
         let Some(TopicInput { key_schema, value_schema, .. }) = topic_input else { return Ok(()) };
         for (key, schema) in [("key_schema", key_schema), ("value_schema", value_schema)] {
-            let inlined = schema.take().map(|file| file.inline(|path| read(&resolve(path))));
+            let inlined = schema.take().map(|file| file.inline(|path| read_data(&resolve(path))));
             *schema = inlined.transpose().map_err(|message| error_at(key, message))?;
         }
         Ok(())

@@ -19,7 +19,7 @@ pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> SupervisorError {
 }
 
 pub(crate) fn read_text(path: &Path) -> Result<String, SupervisorError> {
-    Ok(String::from_utf8_lossy(&fs::read(path).map_err(at(path))?).into_owned())
+    Ok(runtime::text::decode(&fs::read(path).map_err(at(path))?))
 }
 
 /// Replaces a file atomically, because other processes may read it, and creates its directory. Without its files, a

@@ -2,7 +2,7 @@
 //! that start with `#` or `!`, line continuation with a backslash, and escapes.
 //!
 //! The `java-properties` crate (2.0) is not used because it rejects files that Kafka accepts, such as one with the
-//! comment `# C:\users`, drops a last line that ends in a backslash, and adds `encoding_rs` to the build.
+//! comment `# C:\users`, and drops a last line that ends in a backslash.
 
 /// Returns the key-value pairs of a text in order. A repeated key is returned each time, and its last value takes
 /// effect.
@@ -19,6 +19,7 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
 /// The same as [`parse`].
 pub fn parse_lines(text: &str) -> Result<Vec<(usize, String, String)>, String> {
     let mut pairs = Vec::new();
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = text.lines().enumerate();
     while let Some((number, line)) = lines.next() {
         let mut logical = line.trim_start().to_string();
@@ -38,10 +39,12 @@ pub fn parse_lines(text: &str) -> Result<Vec<(usize, String, String)>, String> {
 }
 
 /// Returns the text of a file with these pairs, whose keys need no escapes. Java reads the file as ISO 8859-1, so other
-/// characters than ASCII are escaped, except those for which [`parse`] has no escape.
+/// characters than ASCII are escaped.
 pub fn format(pairs: &[(String, String)]) -> String {
     let escape = |symbol: char| match symbol {
-        '\\' | '\0'..' ' | '\u{7f}'..='\u{ffff}' => format!("\\u{:04x}", u32::from(symbol)),
+        '\\' | '\0'..' ' | '\u{7f}'.. => {
+            symbol.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect()
+        }
         _ => symbol.to_string(),
     };
     pairs.iter().map(|(key, value)| format!("{key}={}\n", value.chars().map(escape).collect::<String>())).collect()
@@ -74,29 +77,31 @@ fn split(line: &str) -> (&str, &str) {
     (line, "")
 }
 
+/// An escape stands for a unit of UTF-16, so a character outside the basic plane takes two.
 fn unescape(text: &str) -> Result<String, String> {
-    let mut plain = String::with_capacity(text.len());
+    const INVALID: &str = "invalid Unicode escape: write a backslash as \\\\";
+    let mut units = Vec::with_capacity(text.len());
     let mut symbols = text.chars();
     while let Some(symbol) = symbols.next() {
-        if symbol != '\\' {
-            plain.push(symbol);
-            continue;
-        }
-        match symbols.next() {
-            Some('t') => plain.push('\t'),
-            Some('n') => plain.push('\n'),
-            Some('r') => plain.push('\r'),
-            Some('f') => plain.push('\u{c}'),
-            Some('u') => {
-                let digits: String = symbols.by_ref().take(4).collect();
-                let code = u32::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 4).and_then(char::from_u32);
-                plain.push(code.ok_or("invalid Unicode escape: write a backslash as \\\\")?);
-            }
-            Some(other) => plain.push(other),
-            None => {}
-        }
+        let plain = match symbol {
+            '\\' => match symbols.next() {
+                Some('t') => '\t',
+                Some('n') => '\n',
+                Some('r') => '\r',
+                Some('f') => '\u{c}',
+                Some('u') => {
+                    let digits: String = symbols.by_ref().take(4).collect();
+                    units.push(u16::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 4).ok_or(INVALID)?);
+                    continue;
+                }
+                Some(other) => other,
+                None => break,
+            },
+            _ => symbol,
+        };
+        units.extend_from_slice(plain.encode_utf16(&mut [0; 2]));
     }
-    Ok(plain)
+    String::from_utf16(&units).map_err(|_| INVALID.into())
 }
 
 #[cfg(test)]
@@ -130,7 +135,7 @@ mod tests {
 
     #[test]
     fn formatted_value_is_parsed_unchanged() {
-        let path = pair("path", "/home/zoë/a\\b\n=\"c\"");
+        let path = pair("path", "/home/zoë😀/a\\b\n=\"c\"");
         assert!(format(&path).is_ascii());
         assert_eq!(pairs(&format(&path)), path);
     }
@@ -146,5 +151,11 @@ mod tests {
         assert_eq!(pairs("a\\=b=\\u0041\\t"), pair("a=b", "A\t"));
         let error = parse("\na=\\u00zz").expect_err("the escape is invalid");
         assert!(error.contains("line 2") && !error.contains("zz"), "{error}");
+    }
+
+    #[test]
+    fn carriage_return_ends_line_and_comment() {
+        let lines = parse_lines("# a\rb=1,\\\r  2\r\n\rc=3").unwrap();
+        assert_eq!(lines, [(2, "b".into(), "1,2".into()), (5, "c".into(), "3".into())]);
     }
 }

@@ -457,7 +457,7 @@ impl RunningJob {
         let read = disk.read(&name).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         disk.remove_file(&name).ok();
         read.unwrap_or_else(|| {
-            let errors = loading::read_text(self.errors.path()).unwrap_or_default();
+            let errors = runtime::text::read(self.errors.path()).unwrap_or_default();
             let failure = failure_of_process(&errors, self.describe_end(&errors));
             RunOutcome { failure: Some(failure), has_mutant: self.has_mutant, ..RunOutcome::default() }
         })

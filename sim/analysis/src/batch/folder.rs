@@ -161,19 +161,19 @@ pub fn read_summary(folder: &Path) -> Result<RunSummary, BatchError> {
     if !is_run(folder) {
         return Err(not_a_run(folder));
     }
-    let text = loading::read_text(&folder.join(RUN)).map_err(BatchError::Usage)?;
+    let text = runtime::text::read(&folder.join(RUN)).map_err(BatchError::Usage)?;
     serde_json::from_str(&text).map_err(|error| unreadable(folder, RUN, &error))
 }
 
 /// Reads the scenario in a run directory.
 pub fn read_scenario(folder: &Path) -> Result<Scenario, BatchError> {
-    let text = loading::read_text(&folder.join(SCENARIO)).map_err(BatchError::Usage)?;
+    let text = runtime::text::read(&folder.join(SCENARIO)).map_err(BatchError::Usage)?;
     Scenario::parse(&text).map_err(|error| BatchError::Usage(format!("{}: {error}", folder.join(SCENARIO).display())))
 }
 
 /// Reads the recorded events in a run directory.
 pub fn read_timeline(folder: &Path) -> Result<Vec<RecordingEntry>, BatchError> {
-    let timeline = loading::read_text(&folder.join(TIMELINE)).map_err(BatchError::Usage)?;
+    let timeline = runtime::text::read(&folder.join(TIMELINE)).map_err(BatchError::Usage)?;
     let entries: serde_json::Result<Vec<RecordingEntry>> = timeline.lines().map(serde_json::from_str).collect();
     entries.map_err(|error| unreadable(folder, TIMELINE, &error))
 }
@@ -198,7 +198,7 @@ fn not_a_run(folder: &Path) -> BatchError {
 /// Returns the error for a file of a run directory that cannot be parsed. If another build has written the directory,
 /// it names that build. Every build's summary must therefore keep the two fields that this reads.
 fn unreadable(folder: &Path, file: &str, error: &serde_json::Error) -> BatchError {
-    let text = loading::read_text(&folder.join(RUN)).unwrap_or_default();
+    let text = runtime::text::read(&folder.join(RUN)).unwrap_or_default();
     let summary: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
     let Some(build) = summary["code_version"].as_str().filter(|build| *build != built_in::code_version()) else {
         return BatchError::Usage(format!("{} is damaged: {error}", folder.join(file).display()));
@@ -219,7 +219,7 @@ fn unreadable(folder: &Path, file: &str, error: &serde_json::Error) -> BatchErro
 
 /// Returns whether the scenario in a run directory differs from the one that ran.
 pub fn is_edited(folder: &Path, summary: &RunSummary) -> bool {
-    !loading::read_text(&folder.join(SCENARIO)).is_ok_and(|text| summary::digest(&text) == summary.scenario_digest)
+    !runtime::text::read(&folder.join(SCENARIO)).is_ok_and(|text| summary::digest(&text) == summary.scenario_digest)
 }
 
 /// Writes a file atomically, and creates its directory. In [`RUNS`], it also writes a `.gitignore`.
@@ -308,7 +308,7 @@ pub fn record(folder: &Path, source: &str, run: (&SimJob, &Variant), outcome: &R
 /// The report cannot be read or written.
 pub fn add_advice(folder: &Path, advice: &[AdviceItem]) -> Result<(), BatchError> {
     let path = folder.join(REPORT);
-    let page = loading::read_text(&path).map_err(BatchError::Usage)?;
+    let page = runtime::text::read(&path).map_err(BatchError::Usage)?;
     block_on_real(write(&path, report::with_advice(&page, advice).as_bytes()))
 }
 

@@ -6,7 +6,7 @@ use crate::batch::{
     repin,
 };
 use collections::{SortedMap, SortedSet};
-use sim::{loading, run::RunOutcome, search::token::SimJob};
+use sim::{run::RunOutcome, search::token::SimJob};
 use std::{io, path::Path};
 
 /// The seeds to try for each scenario's source and each mutant that it pins.
@@ -52,7 +52,7 @@ pub fn find_stale(
 /// The file cannot be read or written, or has changed.
 pub async fn save_seed(job: &SimJob, replaced: Option<u64>) -> Result<(), BatchError> {
     let path = Path::new(&job.source);
-    let text = loading::read_text(path).map_err(BatchError::Failed)?;
+    let text = runtime::text::read(path).map_err(BatchError::Failed)?;
     let changed = match replaced {
         Some(old) => repin::with_seed_replaced(&text, old, job.seed),
         None => repin::with_seed(&text, job.seed),

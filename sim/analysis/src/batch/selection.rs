@@ -5,7 +5,7 @@ use crate::batch::driver;
 use runtime::disk::Disk;
 use scenario::{IgnoredProperties, Scenario, Variant};
 use sim::{
-    built_in, loading,
+    built_in,
     search::token::{self, ScenarioSource},
 };
 use std::path::Path;
@@ -140,7 +140,7 @@ fn find_toml_files(parent: &Path, found: &mut Vec<String>) -> Result<(), BatchEr
 
 /// Returns whether a file is meant as a scenario. One that cannot be parsed counts, so that its error is reported.
 fn is_scenario(file: &str) -> bool {
-    let table = loading::read_text(Path::new(file)).ok().and_then(|text| text.parse::<toml::Table>().ok());
+    let table = runtime::text::read(Path::new(file)).ok().and_then(|text| text.parse::<toml::Table>().ok());
     table.is_none_or(|table| SCENARIO_KEYS.iter().any(|key| table.contains_key(*key)))
 }
 

@@ -10,7 +10,6 @@ use analysis::batch::{driver, folder, minimize::Minimization, runner::ScenarioRu
 use cli::output::{CliError, table};
 use runtime::{task::block_on_real, time};
 use sim::{
-    loading,
     run::{FailureKind, RunOutcome},
     scenario::{Scenario, TimeSpan},
     search::{
@@ -62,7 +61,7 @@ impl ShrinkArgs {
         let job = &run.job;
         let scenario = folder::with_run(run.variant.scenario.clone(), &run.job);
         let runner = ScenarioRunner { parallel: parallel(self.jobs), mutant: job.mutant.clone() };
-        if loading::read_text(&self.out_file).is_ok_and(|text| !is_result(&text)) {
+        if runtime::text::read(&self.out_file).is_ok_and(|text| !is_result(&text)) {
             return Err(CliError::usage(format!("{} exists: give --out-file another file", self.out_file.display())));
         }
         let has_changed_files = run.check_files()?;

@@ -138,36 +138,86 @@ fn clamp_to_log(requested: Offset, start: Offset, end: Offset) -> (Offset, Optio
 }
 
 /// Parses a reset plan in the CSV format that Kafka's tool exports: one `TOPIC,PARTITION,OFFSET` per line, optionally
-/// preceded by the group. Lines of other groups are skipped.
+/// preceded by the group. Lines of other groups are skipped. As a spreadsheet saves it, the plan may have a heading, empty
+/// rows and columns, and semicolons or tabs for commas.
 ///
 /// # Errors
-/// Returns a message that quotes the first malformed line.
+/// Returns a message that quotes the first malformed line, or one that contradicts an earlier line.
 pub fn parse_plan(text: &str, group: &str) -> Result<SortedMap<PartitionName, Offset>, String> {
+    let is_number = |cell: &str| cell.parse::<i64>().is_ok();
+    let rows = plan_rows(text);
+    let has_row_without_group = rows.iter().any(|(.., cells)| cells.len() == 3);
+
+    let mut plan = SortedMap::new();
+    for (number, line, cells) in rows {
+        let invalid = || format!("line {number}: expected TOPIC,PARTITION,OFFSET but found '{line}'");
+        let [named @ .., topic, partition, offset] = cells.as_slice() else { return Err(invalid()) };
+        let names = [topic, partition, offset].map(|cell| cell.to_lowercase());
+        if names[0].starts_with("topic") && names[1].starts_with("partition") && names[2].contains("offset") {
+            continue;
+        }
+        if topic.is_empty() || !topic.chars().all(|symbol| symbol.is_ascii_alphanumeric() || "._-".contains(symbol)) {
+            return Err(invalid());
+        }
+        let target = Offset(offset.parse().map_err(|_| invalid())?);
+        let tp = PartitionName::new(topic, PartitionIndex(partition.parse().map_err(|_| invalid())?));
+
+        if named.first().is_some_and(String::is_empty) && !group.is_empty() {
+            return Err(format!("line {number}: '{line}' has no group: write it in each row"));
+        } else if named.iter().all(|cell| names_group(cell, group)) {
+            if plan.insert(tp, target).is_some_and(|earlier| earlier != target) {
+                return Err(format!("line {number}: an earlier line has another offset for '{line}': remove one"));
+            }
+        } else if is_number(topic) && (has_row_without_group || offset.len() == 3) {
+            // The offset 1,234 shifts the columns, so that the row seems to be of another group.
+            return Err(format!("{}: write the offset without commas", invalid()));
+        }
+    }
+    Ok(plan)
+}
+
+/// Returns the groups whose rows [`parse_plan`] skips. One may be a misspelling of `group`.
+pub fn other_groups_in_plan(text: &str, group: &str) -> SortedSet<String> {
+    let other = |(.., cells): (usize, &str, Vec<String>)| match cells.as_slice() {
+        [named, _, _, offset] if offset.parse::<i64>().is_ok() && !names_group(named, group) => Some(named.clone()),
+        _ => None,
+    };
+    plan_rows(text).into_iter().filter_map(other).collect()
+}
+
+/// Kafka's tool writes an id without the apostrophe of a cell.
+fn names_group(cell: &str, group: &str) -> bool {
+    cell == group_cell(group) || cell == group && !group.starts_with('\'')
+}
+
+/// Returns the number, the text and the cells of each row that is not empty.
+fn plan_rows(text: &str) -> Vec<(usize, &str, Vec<String>)> {
+    const SEPARATORS: [char; 3] = [',', ';', '\t'];
     let unquoted = |field: &str| match field.trim().strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
         Some(inner) => inner.replace("\"\"", "\""),
         None => field.trim().to_owned(),
     };
-    let mut plan = SortedMap::new();
     let mut is_quoted = false;
     // A line break in a quoted group id must not start a row.
-    let rows = text.split(|symbol| {
+    let lines = text.split(|symbol| {
         is_quoted ^= symbol == '"';
         symbol == '\n' && !is_quoted
     });
-    // Kafka's tool writes an id without the apostrophe of a cell.
-    let is_group = |cell: String| cell == group_cell(group) || cell == group && !group.starts_with('\'');
-    for (number, line) in rows.enumerate().filter(|(_, line)| !line.trim().is_empty()) {
-        let invalid = || format!("line {}: expected TOPIC,PARTITION,OFFSET but found '{line}'", number + 1);
-        // Split from the right: a group ID may contain commas, but a topic name cannot.
-        let fields: Vec<&str> = line.rsplitn(4, ',').collect();
-        let &[offset, partition, topic, ..] = fields.as_slice() else { return Err(invalid()) };
-        let offset: i64 = unquoted(offset).parse().map_err(|_| invalid())?;
-        let partition: i32 = unquoted(partition).parse().map_err(|_| invalid())?;
-        if fields.get(3).is_none_or(|named| is_group(unquoted(named))) {
-            plan.insert(PartitionName::new(&unquoted(topic), PartitionIndex(partition)), Offset(offset));
+
+    let mut rows = Vec::new();
+    for (number, line) in (1..).zip(lines) {
+        // Files that are joined with `cat` keep their byte order marks.
+        let line = line.trim_start_matches('\u{feff}').trim_end_matches([',', ';', '\t', ' ', '\r']);
+        if line.is_empty() || line == "sep=" {
+            continue;
         }
+        // Split from the right: a group ID may contain separators, but a topic name cannot.
+        let separator = line.chars().rfind(|symbol| SEPARATORS.contains(symbol)).unwrap_or(',');
+        let mut cells: Vec<String> = line.rsplitn(4, separator).map(unquoted).collect();
+        cells.reverse();
+        rows.push((number, line, cells));
     }
-    Ok(plan)
+    rows
 }
 
 /// Returns a group id for a plan in CSV. An apostrophe keeps a spreadsheet from running the id as a formula.
@@ -349,6 +399,25 @@ mod tests {
         assert_eq!(plan("\"a,b\",orders,0,7\nother,orders,1,9"), Ok(vec!["orders-0@7".into()]));
         for invalid in ["orders", "orders,0", "orders,x,1", "orders,0,many"] {
             assert!(plan(invalid).is_err_and(|message| message.contains("line 1")), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn plan_from_spreadsheet_equals_clean_plan_or_is_refused() {
+        assert_eq!(Vec::from_iter(other_groups_in_plan("Billing,a,0,1\nbilling,a,1,1", "billing")), ["Billing"]);
+        let clean = parse_plan("orders,0,15\norders,1,7", "billing").unwrap();
+        for text in [
+            "Topic,Partition,Offset\norders,0,15,\n,,,\norders,1,7,\n",
+            "sep=;\nGROUP;TOPIC;PARTITION;NEW-OFFSET\nbilling;orders;0;15\nbilling;orders;1;7\naudit;orders;1;9",
+            "billing\torders\t0\t15\n\u{feff}billing\torders\t1\t7",
+        ] {
+            assert_eq!(parse_plan(text, "billing").as_ref(), Ok(&clean), "{text}");
+        }
+        for second in
+            ["orders,1,1,234", "billing,orders,1,1,234", "orders,0,16", "topic,offset,partition", ",orders,1,7"]
+        {
+            let error = parse_plan(&format!("orders,0,15\n{second}"), "billing").unwrap_err();
+            assert!(error.starts_with("line 2: "), "{error}");
         }
     }
 }

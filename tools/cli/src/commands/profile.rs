@@ -123,7 +123,7 @@ impl Profiles {
         let parse_error = |error: toml::de::Error| {
             CliError::new(format!("{}: {}", config_dir.join(FILE).display(), error.message().replace('\n', " ")))
         };
-        toml::from_str(&String::from_utf8_lossy(&bytes)).map_err(parse_error)
+        toml::from_str(&runtime::text::TextFile::new(&bytes).text).map_err(parse_error)
     }
 
     fn save(&self) -> Result<(), CliError> {

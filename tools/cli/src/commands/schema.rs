@@ -225,9 +225,7 @@ fn read(path: &Path) -> Result<Option<String>, String> {
     if !path.is_file() {
         return Ok(None);
     }
-    let text = properties::read_text(path).map_err(|error| error.message)?;
-    // Editors on Windows write a byte order mark.
-    Ok(Some(text.trim_start_matches('\u{feff}').to_owned()))
+    properties::read_text(path).map(Some).map_err(|error| error.message)
 }
 
 /// A subject that cannot be read is reported after the others.

@@ -69,8 +69,8 @@ impl SchemaRegistryArgs {
 }
 
 pub(super) fn read_password(path: &str) -> Result<String, CliError> {
-    let bytes = security::read_file(path).map_err(|error| CliError::new(format!("{path}: {error}")))?;
-    let password = std::str::from_utf8(&bytes).ok().map(str::trim).filter(|password| !password.is_empty());
+    let secret = security::read_secret(path).map_err(|error| CliError::new(format!("{path}: {error}")))?;
+    let password = Some(secret.trim()).filter(|password| !password.is_empty());
     password.map(str::to_owned).ok_or_else(|| CliError::new(format!("{path}: write the password as one line of UTF-8")))
 }
 

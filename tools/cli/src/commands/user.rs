@@ -129,13 +129,17 @@ impl LoginArgs {
         if !self.password_stdin {
             return Ok(security::sasl::scram::random_text());
         }
-        let mut input = String::new();
-        let length = io::stdin().take(PASSWORD_BYTES_MAX as u64 + 1).read_to_string(&mut input);
+        let mut bytes = Vec::new();
+        let length = io::stdin().take(PASSWORD_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
+        let input = runtime::text::decode(&bytes);
         let password = input.trim_end_matches(['\r', '\n']);
         if !matches!(length, Ok(..=PASSWORD_BYTES_MAX)) || password.lines().count() != 1 {
             let message =
                 format!("write the password to standard input, as one line of at most {PASSWORD_BYTES_MAX} bytes");
             return Err(CliError::usage(message));
+        }
+        if !runtime::text::is_intact(password) {
+            return Err(CliError::usage(format!("the password {}", runtime::text::NOT_UTF_8)));
         }
         Ok(password.to_owned())
     }

@@ -3,7 +3,7 @@
 use administration::placement::{self, ReplicaAssignment, ThrottleRate};
 use cli::output::CliError;
 use deployment_check::{BaselineSource, GroupRollout, PlannedOperation};
-use sim::{loading, scenario::TimeSpan};
+use sim::scenario::TimeSpan;
 use std::path::{Path, PathBuf};
 
 /// The longest `--downtime`, in seconds. Each costs time to simulate.
@@ -83,6 +83,6 @@ impl RehearsalArgs {
 }
 
 fn read_reassignment(path: &Path) -> Result<ReplicaAssignment, CliError> {
-    let text = loading::read_text(path).map_err(CliError::usage)?;
+    let text = runtime::text::read_data(path).map_err(CliError::usage)?;
     cli::parse_reassignment(&text).map_err(|error| CliError::usage(format!("{}: {error}", path.display())))
 }

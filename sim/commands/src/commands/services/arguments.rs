@@ -6,12 +6,9 @@ use crate::commands::results;
 use cli::output::CliError;
 use serde::{Serialize, Serializer, de::DeserializeOwned};
 use serde_json::{Map, Value};
-use sim::{
-    loading,
-    scenario::{
-        self, DeliverySemantics, Expect, InputValues, ProduceWorkload, RecordFormat, Scenario, SchemaFile,
-        ServiceWorkload, TimeSpan, TopicSpec, Workload,
-    },
+use sim::scenario::{
+    self, DeliverySemantics, Expect, InputValues, ProduceWorkload, RecordFormat, Scenario, SchemaFile, ServiceWorkload,
+    TimeSpan, TopicSpec, Workload,
 };
 use std::path::{Path, PathBuf};
 
@@ -229,7 +226,7 @@ fn property(text: &str) -> Result<(String, String), &'static str> {
 }
 
 fn inlined(schema: Option<SchemaFile>) -> Result<Option<SchemaFile>, CliError> {
-    let read = |file: SchemaFile| file.inline(|path| loading::read_text(Path::new(path)));
+    let read = |file: SchemaFile| file.inline(|path| runtime::text::read_data(Path::new(path)));
     schema.map(read).transpose().map_err(CliError::usage)
 }
 
@@ -336,7 +333,7 @@ impl ServiceArgs {
 
     /// Returns the workload that writes an input, without its topic.
     fn producer(&self, partitions: i32) -> Result<ProduceWorkload, CliError> {
-        let lines = |path: &PathBuf| scenario::sample_lines(&path.to_string_lossy(), loading::read_text(path));
+        let lines = |path: &PathBuf| scenario::sample_lines(&path.to_string_lossy(), runtime::text::read_data(path));
         let values = self.samples.as_ref().map(lines).transpose().map_err(CliError::usage)?.unwrap_or_default();
         let records = self.records.unwrap_or((RECORDS_PER_PARTITION * partitions as u64).max(values.len() as u64));
 

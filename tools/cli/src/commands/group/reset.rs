@@ -5,7 +5,8 @@ use crate::{
     session::{Access, Dependency, Session},
 };
 use administration::consumer_groups::{
-    ConsumerGroupService, GroupKind, PartitionReset, ResetScope, ResetTarget, TopicScope, parse_plan,
+    ConsumerGroupService, GroupKind, PartitionReset, ResetScope, ResetTarget, TopicScope, other_groups_in_plan,
+    parse_plan,
 };
 use protocol::ids::{Offset, WallMillis};
 use serde_json::Value;
@@ -87,6 +88,9 @@ impl ResetTargetArgs {
                 parse_plan(&text, group).map_err(|error| CliError::usage(format!("{}: {error}", file.display())))?;
             if plan.is_empty() {
                 return Err(CliError::usage(format!("{}: no offsets found for group {group}", file.display())));
+            }
+            for other in other_groups_in_plan(&text, group) {
+                eprintln!("{}: skipped the rows of group {other}", file.display());
             }
             return Ok(ResetTarget::Plan(plan));
         }

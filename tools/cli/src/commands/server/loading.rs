@@ -104,13 +104,16 @@ fn from_environment<'a>() -> Result<Vec<Setting<'a>>, CliError> {
         source: SettingSource::Variable(variable.to_owned()),
     };
     let mut variables: Vec<(String, String)> = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.to_string_lossy().into_owned())))
         .collect();
     variables.sort_by_key(|(name, _)| environment::is_bitnami(name));
     let mut settings = Vec::new();
     for (variable, value) in &variables {
         let Some(key) = environment::property(variable).filter(|key| !key.is_empty()) else { continue };
         let invalid = |reason| CliError::new(format!("environment variable {variable}: {reason}"));
+        if !runtime::text::is_intact(value) && scenario::properties_file::is_read_by_gregor(&key) {
+            return Err(invalid("the value is not UTF-8: convert it".into()));
+        }
         settings.push(setting(&key, &environment::value(value).map_err(invalid)?, variable));
     }
     if let Some(path) = environment::jaas_file(&std::env::var("KAFKA_OPTS").unwrap_or_default()) {
@@ -120,11 +123,8 @@ fn from_environment<'a>() -> Result<Vec<Setting<'a>>, CliError> {
         let Some(name) = std::env::var_os(variable).filter(|name| !name.is_empty()) else { continue };
         let path = Path::new(environment::SECRETS_DIRECTORY).join(name).display().to_string();
         let unreadable = |error| CliError::new(format!("environment variable {variable}: {path}: {error}"));
-        let value = if key.ends_with(".location") {
-            path.clone()
-        } else {
-            String::from_utf8_lossy(&security::read_file(&path).map_err(unreadable)?).into_owned()
-        };
+        let value =
+            if key.ends_with(".location") { path.clone() } else { security::read_secret(&path).map_err(unreadable)? };
         settings.push(setting(key, &value, variable));
     }
     Ok(settings)

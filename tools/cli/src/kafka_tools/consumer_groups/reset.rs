@@ -137,7 +137,11 @@ fn target(options: &ToolOptions, option: &str, kind: GroupKind, group: &str) -> 
         "--to-current" => ResetTarget::Current,
         _ => {
             let text = properties::read_text(Path::new(value))?;
-            if options.all("--group").count() != 1 && text.lines().any(|line| line.split(',').count() == 3) {
+            if options.all("--group").count() != 1
+                && text
+                    .lines()
+                    .any(|line| line.trim_end_matches([',', ';', '\t', ' ']).split([',', ';', '\t']).count() == 3)
+            {
                 return Err(command_error(
                     kind,
                     &format!("{value}: a plan for several groups needs GROUP,TOPIC,PARTITION,OFFSET"),
