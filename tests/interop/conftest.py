@@ -20,7 +20,7 @@ HERE = Path(__file__).resolve().parent
 #: The programs that setup.sh needs to install the clients of each language.
 TOOLCHAINS = {"java": ["java", "javac", "mvn"], "go": ["go"], "node": ["node", "npm"]}
 #: Where to get the programs that Debian does not have.
-PACKAGES = {"minio": "minio-server from conda-forge"}
+PACKAGES = {"minio": "minio-server from conda-forge", "docker-compose": "it from conda-forge"}
 #: `gregor cluster` gives each of three nodes 1,000 ports. The blocks end below Linux's ephemeral ports.
 PORT_BLOCKS = [range(first, first + 3000) for first in range(10000, 31000, 3000)]
 

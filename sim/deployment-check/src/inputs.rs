@@ -13,9 +13,9 @@ use crate::{
 };
 use analysis::batch::{BatchError, folder};
 use collections::SortedSet;
-use runtime::disk::Disk;
-use sim::loading;
+use runtime::{disk::Disk, text::TextFile};
 use std::{
+    io::Read,
     mem::take,
     path::{Path, PathBuf},
 };
@@ -87,8 +87,8 @@ pub(crate) fn read_paths(paths: &[(String, FileRole)], options: &ReadOptions) ->
 }
 
 /// Returns the text of a file to which an input refers.
-pub(crate) fn open_file(path: &str) -> Option<String> {
-    loading::read_text(Path::new(path)).ok()
+pub(crate) fn open_file(path: &str) -> Option<TextFile> {
+    TextFile::read(Path::new(path)).ok()
 }
 
 /// Returns the file at a path, or the files below it that may describe a deployment.
@@ -97,18 +97,18 @@ pub(crate) fn open_file(path: &str) -> Option<String> {
 /// One cannot be read, or there is none.
 pub(crate) fn files_at(path: &str, role: FileRole) -> Result<Vec<InputFile>, String> {
     if path == "-" {
-        let text = std::io::read_to_string(std::io::stdin()).map_err(|error| format!("standard input: {error}"))?;
-        return Ok(vec![InputFile { path: "standard input".into(), text, role }]);
+        let mut bytes = Vec::new();
+        std::io::stdin().read_to_end(&mut bytes).map_err(|error| format!("standard input: {error}"))?;
+        return Ok(vec![InputFile::new("standard input".into(), TextFile::new(&bytes), role)]);
     }
     if role != FileRole::Named || !Path::new(path).is_dir() {
-        return Ok(vec![InputFile { path: path.into(), text: loading::read_text(Path::new(path))?, role }]);
+        return Ok(vec![InputFile::new(path.into(), TextFile::read(Path::new(path))?, role)]);
     }
 
     let mut files = Vec::new();
     for found in candidates_below(Path::new(path))? {
-        let text = loading::read_text(&found)?;
         let shown = found.strip_prefix(".").unwrap_or(&found).display().to_string();
-        files.push(InputFile { path: shown, text, role: FileRole::Found });
+        files.push(InputFile::new(shown, TextFile::read(&found)?, FileRole::Found));
     }
     if files.is_empty() {
         return Err(format!(

@@ -40,10 +40,11 @@ use collections::{SortedMap, SortedSet};
 use detection::Sources;
 use protocol::wording::counted;
 use refusal::Refusal;
+use runtime::text::{self, ByteOrderMark, TextFile};
 use scenario::ScenarioError;
 use std::{
     cell::RefCell,
-    path::{Path, PathBuf},
+    path::{Component, Path, PathBuf},
 };
 use terraform::Side;
 
@@ -59,6 +60,14 @@ pub(crate) struct InputFile {
     pub text: String,
     /// What the user has said about it.
     pub role: FileRole,
+    /// The mark that preceded the text.
+    pub mark: Option<ByteOrderMark>,
+}
+
+impl InputFile {
+    pub fn new(path: String, TextFile { text, mark }: TextFile, role: FileRole) -> Self {
+        Self { path, text, role, mark }
+    }
 }
 
 /// How a file became an input.
@@ -106,7 +115,7 @@ pub(crate) struct Reading {
 /// What every reader may consult.
 struct Context<'a> {
     pub options: &'a ReadOptions,
-    open: &'a dyn Fn(&str) -> Option<String>,
+    open: &'a dyn Fn(&str) -> Option<TextFile>,
     /// The user's variables that no reader has asked for so far.
     unused_variables: RefCell<SortedSet<String>>,
     /// The files to which others have referred, by their paths.
@@ -114,7 +123,7 @@ struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    fn new(options: &'a ReadOptions, open: &'a dyn Fn(&str) -> Option<String>) -> Self {
+    fn new(options: &'a ReadOptions, open: &'a dyn Fn(&str) -> Option<TextFile>) -> Self {
         let unused_variables = RefCell::new(options.variables.keys().cloned().collect());
         Self { options, open, unused_variables, opened: RefCell::default() }
     }
@@ -135,7 +144,8 @@ impl<'a> Context<'a> {
     pub fn peek(&self, from: &str, reference: &str) -> Option<InputFile> {
         let joined = directory(from).join(reference.trim_start_matches("./"));
         let path = PathBuf::from_iter(joined.components()).display().to_string();
-        Some(InputFile { text: (self.open)(&path)?, path, role: FileRole::Found })
+        let contents = (self.open)(&path)?;
+        Some(InputFile::new(path, contents, FileRole::Found))
     }
 
     /// Returns whether another file has referred to this one. A path would not identify it, because of `..` and links.
@@ -146,6 +156,19 @@ impl<'a> Context<'a> {
 
 fn directory(path: &str) -> &Path {
     Path::new(path).parent().unwrap_or(Path::new(""))
+}
+
+/// Returns a path without `.` and `..`, so that two references to a file are equal. It follows no link.
+fn normalized(path: impl AsRef<Path>) -> String {
+    let mut result = PathBuf::new();
+    for component in path.as_ref().components() {
+        match component {
+            Component::CurDir => {}
+            Component::ParentDir if result.file_name().is_some() => drop(result.pop()),
+            _ => result.push(component),
+        }
+    }
+    result.display().to_string()
 }
 
 fn file_name(path: &str) -> &str {
@@ -213,7 +236,7 @@ impl Findings {
 pub(crate) fn read(
     files: &[InputFile],
     options: &ReadOptions,
-    open: &dyn Fn(&str) -> Option<String>,
+    open: &dyn Fn(&str) -> Option<TextFile>,
 ) -> Result<Reading, ScenarioError> {
     let context = Context::new(options, open);
     let FoundSides { after: findings, before: earlier } = find(files, &context)?;
@@ -255,7 +278,7 @@ pub(crate) struct ClusterPlace {
 /// A file is invalid.
 pub(crate) fn clusters(
     files: &[InputFile],
-    open: &dyn Fn(&str) -> Option<String>,
+    open: &dyn Fn(&str) -> Option<TextFile>,
 ) -> Result<Vec<ClusterPlace>, ScenarioError> {
     let found = find(files, &Context::new(&ReadOptions::default(), open))?.after.clusters;
     let place = |FoundCluster { name, origin, deployment }| {
@@ -348,6 +371,11 @@ fn select_cluster(findings: &Findings, options: &ReadOptions) -> Result<Deployme
     Err(Origin::default().error(message))
 }
 
+/// Parses a size of the JVM or of Compose, such as `2g` or `2gb`, whose units are powers of 1024.
+pub(crate) fn binary_size(text: &str) -> Option<f64> {
+    quantity(&format!("{}i", text.trim_end_matches(['b', 'B'])))
+}
+
 /// Lists the first few names, and counts the rest.
 pub(crate) fn shortened(names: &[String]) -> String {
     const SHOWN: usize = 5;
@@ -410,6 +438,9 @@ fn merge(findings: Findings, files: &[InputFile], context: &Context<'_>) -> Resu
 
     keys::remove_unresolved(&mut deployment);
     keys::remove_secrets(&mut deployment);
+    if let Some((key, setting)) = keys::find_undecoded(&mut deployment) {
+        return Err(setting.origin.error(format!("{key} {}", text::NOT_UTF_8)));
+    }
     remove_repetitions(&mut deployment);
     Ok(Reading { deployment, before: None, skipped, unknown_profile: None })
 }

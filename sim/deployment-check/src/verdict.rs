@@ -4,6 +4,7 @@ mod limits;
 pub(crate) mod shortfalls;
 
 use crate::{
+    model::Platform,
     plan::{CheckPlan, Weakness},
     runs::CheckedFailure,
     standard::Failure,
@@ -215,7 +216,11 @@ fn passing_reason(plan: &CheckPlan, rows: &[CheckedFailure]) -> String {
         let selected = counted(rows.iter().filter(|row| row.is_complete()).count(), "selected failure");
         return format!("no weakness in the static results and in {selected}{assumed}");
     }
-    let domain = if plan.layout.zones().is_empty() { "node" } else { "node or zone" };
+    let domain = match plan.layout.deployment.platform {
+        Platform::Compose => "container",
+        _ if plan.layout.zones().is_empty() => "node",
+        _ => "node or zone",
+    };
     let limit = TimeSpan(plan.outage_max);
     format!("when any one {domain} fails, no record is lost, and writes resume within {limit}{assumed}")
 }

@@ -146,8 +146,12 @@ mod tests {
     };
 
     fn deployment(named: &[(&str, &str)]) -> Deployment {
-        let file =
-            |&(path, text): &(&str, &str)| InputFile { path: path.into(), text: text.into(), role: FileRole::Named };
+        let file = |&(path, text): &(&str, &str)| InputFile {
+            path: path.into(),
+            text: text.into(),
+            role: FileRole::Named,
+            mark: None,
+        };
         read(&Vec::from_iter(named.iter().map(file)), &ReadOptions::default(), &|_| None).unwrap().deployment
     }
 

@@ -82,7 +82,8 @@ mod tests {
     use crate::readers::{FileRole, InputFile, ReadOptions};
 
     fn read(paths: &[&str], text: &str) -> Deployment {
-        let file = |path: &&str| InputFile { path: path.to_string(), text: text.into(), role: FileRole::Named };
+        let file =
+            |path: &&str| InputFile { path: path.to_string(), text: text.into(), role: FileRole::Named, mark: None };
         crate::readers::read(&Vec::from_iter(paths.iter().map(file)), &ReadOptions::default(), &|_| None)
             .unwrap()
             .deployment

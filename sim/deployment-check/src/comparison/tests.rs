@@ -38,9 +38,15 @@ fn simulate(failure: StandardFailure) -> CheckedFailure {
 /// Returns the plan of a sound cluster with further server properties, and a producer for each further text.
 fn plan_of(library: Option<&str>, texts: &[&str]) -> CheckPlan {
     let server = format!("{SOUND}{}", texts[0]);
-    let mut files = vec![InputFile { path: "server.properties".into(), text: server, role: FileRole::Server }];
+    let mut files =
+        vec![InputFile { path: "server.properties".into(), text: server, role: FileRole::Server, mark: None }];
     for (index, text) in texts[1..].iter().enumerate() {
-        files.push(InputFile { path: format!("{index}.properties"), text: text.to_string(), role: FileRole::Producer });
+        files.push(InputFile {
+            path: format!("{index}.properties"),
+            text: text.to_string(),
+            role: FileRole::Producer,
+            mark: None,
+        });
     }
     let options = ReadOptions { library: library.map(String::from), ..ReadOptions::default() };
     plan(&read(&files, &options, &|_| None).unwrap().deployment)
@@ -83,6 +89,7 @@ fn consumer_that_gets_a_weak_producer_is_not_excused_by_that_of_another_applicat
             path: format!("{name}/application.properties"),
             text: format!("spring.application.name={name}\n{text}"),
             role: FileRole::Named,
+            mark: None,
         };
         let files = [file("checkout", "spring.kafka.producer.acks=1"), file("billing", billing)];
         plan(&read(&files, &ReadOptions::default(), &|_| None).unwrap().deployment)

@@ -27,7 +27,7 @@ impl ProjectChecks {
         }
     }
 
-    fn of_files(root: &str, files: &[InputFile], open: &dyn Fn(&str) -> Option<String>) -> Self {
+    fn of_files(root: &str, files: &[InputFile], open: &dyn Fn(&str) -> Option<runtime::text::TextFile>) -> Self {
         let project = Project { root: Path::new(root).strip_prefix(".").unwrap_or(Path::new(root)), files, open };
         let mut checks = Self::default();
         let Err(obstacle) = project.try_check(project.root, None) else {
@@ -62,7 +62,7 @@ impl ProjectChecks {
 struct Project<'a> {
     root: &'a Path,
     files: &'a [InputFile],
-    open: &'a dyn Fn(&str) -> Option<String>,
+    open: &'a dyn Fn(&str) -> Option<runtime::text::TextFile>,
 }
 
 impl Project<'_> {
@@ -141,8 +141,12 @@ mod tests {
     use crate::plan::tests::{COMPOSE, STRIMZI};
 
     fn checks(files: &[(&str, &str)]) -> ProjectChecks {
-        let file =
-            |&(path, text): &(&str, &str)| InputFile { path: path.into(), text: text.into(), role: FileRole::Found };
+        let file = |&(path, text): &(&str, &str)| InputFile {
+            path: path.into(),
+            text: text.into(),
+            role: FileRole::Found,
+            mark: None,
+        };
         ProjectChecks::of_files(".", &Vec::from_iter(files.iter().map(file)), &|_| None)
     }
 

@@ -225,8 +225,12 @@ mod tests {
     const CREATE: &str = "kafka-topics --bootstrap-server elsewhere:9092 --create --topic a";
 
     fn directory(files: &[(&str, &str)], library: Option<&str>) -> Deployment {
-        let file =
-            |&(path, text): &(&str, &str)| InputFile { path: path.into(), text: text.into(), role: FileRole::Found };
+        let file = |&(path, text): &(&str, &str)| InputFile {
+            path: path.into(),
+            text: text.into(),
+            role: FileRole::Found,
+            mark: None,
+        };
         let options = ReadOptions { library: library.map(String::from), ..ReadOptions::default() };
         read(&Vec::from_iter(files.iter().map(file)), &options, &|_| None).unwrap().deployment
     }

@@ -19,7 +19,7 @@ const BROKER: &str = "process.roles=broker\nbroker.rack=east\ndefault.replicatio
 pub(crate) const THREE_REPLICAS: &str = "default.replication.factor=3";
 
 pub(crate) fn deployment_in(text: &str) -> Deployment {
-    let file = InputFile { path: "input".into(), text: text.into(), role: FileRole::Named };
+    let file = InputFile { path: "input".into(), text: text.into(), role: FileRole::Named, mark: None };
     read(&[file], &ReadOptions::default(), &|_| None).unwrap().deployment
 }
 
@@ -27,11 +27,11 @@ pub(crate) fn deployment_in(text: &str) -> Deployment {
 pub(crate) fn sound_deployment(server: &str, topics: &[(&str, &str)]) -> Deployment {
     let text =
         format!("process.roles=broker\nbroker.rack=a\ndefault.replication.factor=3\nmin.insync.replicas=2\n{server}");
-    let mut files = vec![InputFile { path: "server.properties".into(), text, role: FileRole::Server }];
+    let mut files = vec![InputFile { path: "server.properties".into(), text, role: FileRole::Server, mark: None }];
     for (name, spec) in topics {
         let text =
             format!("apiVersion: kafka.strimzi.io/v1\nkind: KafkaTopic\nmetadata:\n  name: {name}\nspec: {{ {spec} }}");
-        files.push(InputFile { path: format!("{name}.yaml"), text, role: FileRole::Named });
+        files.push(InputFile { path: format!("{name}.yaml"), text, role: FileRole::Named, mark: None });
     }
     read(&files, &ReadOptions::default(), &|_| None).unwrap().deployment
 }
@@ -44,6 +44,7 @@ pub(crate) fn dedicated_nodes(brokers: [&str; 3], controller: Option<&str>) -> D
             "node.id={id}\nprocess.roles={role}\ncontroller.quorum.voters=9@c:9093\nmin.insync.replicas=2\n{line}"
         ),
         role: FileRole::Server,
+        mark: None,
     };
     let mut files = Vec::from_iter((1..=3).map(|id| file(id, "broker", brokers[id - 1])));
     files.extend(controller.map(|line| file(9, "controller", line)));
@@ -170,7 +171,7 @@ fn value_that_librdkafka_refuses_shows_that_file_is_not_for_it() {
 #[test]
 fn consumer_is_not_rejected_for_the_default_of_a_value_that_is_unread() {
     let text = "group.id=g\nfetch.max.bytes=${FETCH}\nreceive.message.max.bytes=2000000".into();
-    let file = InputFile { path: "consumer.properties".into(), text, role: FileRole::Named };
+    let file = InputFile { path: "consumer.properties".into(), text, role: FileRole::Named, mark: None };
     let options = ReadOptions { library: Some("librdkafka".into()), ..ReadOptions::default() };
     let deployment = read(&[file], &options, &|_| None).unwrap().deployment;
     assert_eq!(CheckPlan::new(&deployment, &CheckOptions::default()).err().map(|error| error.message), None);
@@ -214,7 +215,7 @@ fn consumer_file_is_rejected_when_its_library_would_refuse_it() {
         ("librdkafka", "group.protocol=consumer\ngroup.protocol.type=consumer", "remove one of them"),
     ] {
         let text = format!("group.id=billing\n{lines}");
-        let file = InputFile { path: "consumer.properties".into(), text, role: FileRole::Named };
+        let file = InputFile { path: "consumer.properties".into(), text, role: FileRole::Named, mark: None };
         let options = ReadOptions { library: Some(library.into()), ..ReadOptions::default() };
         let deployment = read(&[file], &options, &|_| None).unwrap().deployment;
         let error = CheckPlan::new(&deployment, &CheckOptions::default()).err().unwrap();
@@ -233,6 +234,7 @@ fn broker_without_topic_defaults_has_those_of_controller_since_4_3() {
             path: format!("{index}.properties"),
             text: format!("{voters}\n{text}"),
             role: FileRole::Server,
+            mark: None,
         }));
         let deployment = read(&files, &ReadOptions::default(), &|_| None).unwrap().deployment;
         let options = CheckOptions { kafka: Some(version.parse().unwrap()), ..CheckOptions::default() };

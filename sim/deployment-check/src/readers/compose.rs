@@ -1,13 +1,17 @@
 //! Pure. Reads the Kafka clusters of Compose files, and the topics that their services create.
 //!
 //! The files that the user names are one project, as with `docker compose -f a.yml -f b.yml`. In a directory, each file
-//! is a project of its own, together with its `.override` file. A project without brokers adds its topics to the
+//! is a project of its own, together with its `.override` file, unless it is a part of the one that `docker compose up` starts
+//! there. A project without brokers adds its topics to the
 //! cluster whose address it has.
 
+mod accounting;
 mod broker;
 mod declarations;
 mod image;
+mod network;
 mod project;
+mod service;
 mod topics;
 
 pub(super) use image::is_broker_image;
@@ -16,44 +20,30 @@ pub(super) use project::services;
 use super::{
     Context, FileRole, Findings, FoundCluster, InputFile, directory, file_name,
     nodes::{self, NodeSource},
+    normalized,
     refusal::{CHECK_RUNNING, Refusal},
     tree::Tree,
     variables,
 };
 use crate::model::{Declaration, Deployment, Origin, Platform, Setting, kind};
 use broker::KafkaService;
-use collections::SortedMap;
-use project::{Project, words};
+use collections::{SortedMap, SortedSet};
+use project::Project;
 use scenario::ScenarioError;
+use service::words;
 
 pub(super) fn read(
     files: &[(&InputFile, Tree)],
     context: &Context<'_>,
     findings: &mut Findings,
 ) -> Result<(), ScenarioError> {
-    let mut projects: SortedMap<Option<&str>, Vec<&(&InputFile, Tree)>> = SortedMap::new();
-    for entry in files {
-        let (file, _) = entry;
-        let stem = file.path.trim_end_matches(".yml").trim_end_matches(".yaml").trim_end_matches(".override");
-        projects.entry((file.role == FileRole::Found).then_some(stem)).or_default().push(entry);
-    }
-
     let mut brokerless = Vec::new();
-    for mut members in projects.into_values() {
-        members.sort_by_key(|(file, _)| file.path.contains(".override."));
-        let (first, _) = members[0];
-        let mut project = Project::new(&first.path, context);
-        if members.len() == 1 {
-            findings.assumptions.extend(unused_override(first, context));
-        }
-        for (_, document) in members {
-            project.add(document.clone())?;
-        }
+    for (first, project) in projects(files, context, findings)? {
         findings.profiles.extend(project.services.values().flat_map(|service| service.profiles.clone()));
 
         let clusters = clusters(&project, context)?;
         if clusters.is_empty() {
-            brokerless.push((*first, project));
+            brokerless.push((first, project));
         }
         for cluster in clusters {
             findings.clusters.retain(|other| !is_mounted_in(other, &cluster));
@@ -69,6 +59,61 @@ pub(super) fn read(
         add_project_without_brokers(file, &project, context, findings)?;
     }
     Ok(())
+}
+
+/// Returns each project with its first file.
+fn projects<'a>(
+    files: &[(&'a InputFile, Tree)],
+    context: &'a Context<'a>,
+    findings: &mut Findings,
+) -> Result<Vec<(&'a InputFile, Project<'a>)>, ScenarioError> {
+    let mut groups: SortedMap<Option<&str>, Vec<&(&InputFile, Tree)>> = SortedMap::new();
+    for entry in files {
+        let (file, _) = entry;
+        groups.entry((file.role == FileRole::Found).then_some(stem(&file.path))).or_default().push(entry);
+    }
+
+    let mut projects = Vec::new();
+    let mut parts = SortedSet::new();
+    let mut listing_directories = SortedSet::new();
+    for mut members in groups.into_values() {
+        members.sort_by_key(|(file, _)| file.path.contains(".override."));
+        let (first, _) = *members[0];
+        let mut project = Project::new(&first.path, context);
+        let listed = project.listed_files();
+        let is_listed = listed.iter().any(|path| normalized(path) == file_name(&first.path));
+        let is_default = is_listed || matches!(file_name(stem(&first.path)), "compose" | "docker-compose");
+        let is_started = is_default && first.role == FileRole::Found;
+
+        if is_started && !listed.is_empty() {
+            if !listing_directories.insert(directory(&first.path)) {
+                continue;
+            }
+            project.add_listed()?;
+        } else {
+            if members.len() == 1 && is_default && listed.len() > 1 {
+                findings.assumptions.push("COMPOSE_FILE is not applied: name its files, or give the directory.".into());
+            } else if members.len() == 1 {
+                findings.assumptions.extend(unused_override(first, context));
+            }
+            for (_, document) in members {
+                project.add(document.clone())?;
+            }
+        }
+        project.finish()?;
+        if is_started {
+            parts.extend(project.parts.iter().filter(|part| **part != normalized(&first.path)).cloned());
+        }
+        projects.push((first, project));
+    }
+
+    projects.retain(|(first, _)| first.role != FileRole::Found || !parts.contains(&normalized(&first.path)));
+    Ok(projects)
+}
+
+/// Returns what the paths of a file and of its override file have in common.
+fn stem(path: &str) -> &str {
+    path.trim_end_matches(".yml").trim_end_matches(".yaml").trim_end_matches(".override")
 }
 
 fn is_same_cluster(one: &FoundCluster, other: &FoundCluster) -> bool {
@@ -196,6 +241,8 @@ fn clusters(project: &Project<'_>, context: &Context<'_>) -> Result<Vec<FoundClu
         kafka_services.extend(KafkaService::read(service, context)?);
     }
 
+    let templates = broker::remove_others(&mut kafka_services, project);
+
     // If Kafka as a whole is optional, it is still what the user asks about.
     let profiles = project.active_profiles();
     let (mut active, mut inactive): (Vec<_>, Vec<_>) =
@@ -221,6 +268,8 @@ fn clusters(project: &Project<'_>, context: &Context<'_>) -> Result<Vec<FoundClu
             deployment.declarations.extend(own.iter().map(|kafka| declarations::node(kafka, context)));
             deployment.declarations.extend(declarations::others(project, &kafka_services, context));
             add_topics(project, context, deployment);
+            let without_id = |name| format!("{name} has no node.id, so it cannot run as a node.");
+            deployment.assumptions.extend(templates.iter().map(without_id));
             for KafkaService { service, .. } in &inactive {
                 let profile = &service.profiles[0];
                 deployment
@@ -255,6 +304,8 @@ fn cluster(
     deployment.gaps.extend(project.gaps.clone());
     deployment.zookeeper_servers = zookeeper_servers(&members[0], project);
     deployment.zookeeper_ephemeral = ephemeral_zookeeper(services, project);
+    accounting::account_for(services, project, &mut deployment);
+    deployment.gaps.extend(network::gaps(services, project));
     for kafka in services {
         deployment.gaps.extend(kafka.gaps.clone());
         deployment.assumptions.extend(kafka.assumptions.clone());
@@ -265,12 +316,13 @@ fn cluster(
 /// Counts the ZooKeeper servers that a broker can use, if they are services. Any other address may stand for several.
 fn zookeeper_servers(broker: &NodeSource, project: &Project<'_>) -> Option<Setting<i32>> {
     let connect = broker.zookeeper()?;
-    let mut servers = 0;
+    // Two addresses can lead to one service.
+    let mut servers = SortedMap::new();
     for address in broker.quorum() {
-        let host = address.split([':', '/']).next()?;
-        servers += project.services.get(host)?.replicas.unwrap_or(1);
+        let service = project.service_at(address.split([':', '/']).next()?)?;
+        servers.insert(&service.name, service.replicas.unwrap_or(1));
     }
-    Some(Setting::stated(servers as i32, connect.origin.clone()))
+    Some(Setting::stated(servers.values().sum::<usize>() as i32, connect.origin.clone()))
 }
 
 /// Returns the place of a ZooKeeper server, if a broker has a volume for its data and none of its servers has one.
@@ -283,7 +335,7 @@ fn ephemeral_zookeeper(brokers: &[&KafkaService<'_>], project: &Project<'_>) -> 
 
     let mut servers = Vec::new();
     for address in broker.node.quorum() {
-        servers.push(project.services.get(address.split([':', '/']).next()?)?);
+        servers.push(project.service_at(address.split([':', '/']).next()?)?);
     }
     // The images keep their data in /data, /var/lib/zookeeper/data, /bitnami/zookeeper and /opt/zookeeper-*/data.
     let may_hold_data =
@@ -295,7 +347,8 @@ fn ephemeral_zookeeper(brokers: &[&KafkaService<'_>], project: &Project<'_>) -> 
 /// Recognizes the file of one host in a cluster of several.
 fn has_peers_elsewhere(node: &NodeSource, project: &Project<'_>) -> bool {
     let quorum = node.quorum();
-    let is_local = |address: &String| project.services.keys().any(|name| address.starts_with(name));
+    let is_local =
+        |address: &String| address.split([':', '/']).next().and_then(|host| project.service_at(host)).is_some();
     let has_remote_quorum = quorum.len() > 1 && (node.zookeeper().is_none() || !quorum.iter().all(is_local));
 
     let is_quorum_unknown = quorum.iter().any(|address| variables::unresolved(address).is_some());

@@ -50,7 +50,7 @@ impl<'a> Sources<'a> {
     /// # Errors
     /// No reader takes the file.
     pub fn add(&mut self, file: &'a InputFile) -> Result<(), Refusal> {
-        let InputFile { path, text, role } = file;
+        let InputFile { path, text, role, .. } = file;
         if text.trim_start_matches(['{', ' ', '\t', '\r', '\n']).starts_with(saved::MARKER) {
             let deployment = saved::parse(path, text);
             let name = deployment.as_ref().ok().and_then(|saved| saved.name.clone());
@@ -94,7 +94,7 @@ impl<'a> Sources<'a> {
         } else if documents.first().is_some_and(terraform::is_plan_or_state) {
             self.terraform.push((file, documents.remove(0)));
         } else if documents.iter().any(|document| spring::is_configuration(&file.path, &document.flatten())) {
-            self.spring.push((file, documents.iter().map(Tree::flatten).collect()));
+            self.spring.push((file, documents.iter().map(Tree::flatten_for_spring).collect()));
         } else if documents.first().is_some_and(is_compose) {
             self.compose.extend(documents.into_iter().map(|document| (file, document)));
         } else {

@@ -103,7 +103,7 @@ pub(super) fn client_role(key: &str) -> Option<ClientRole> {
     }
 }
 
-fn is_known(key: &str) -> bool {
+pub(super) fn is_known(key: &str) -> bool {
     is_of_servers(key) || is_of_any_library(key) || keys::find(ConfigScope::Topic, key).is_some()
 }
 
@@ -145,6 +145,14 @@ fn all_settings(deployment: &mut Deployment) -> Vec<&mut Settings> {
     all.extend(deployment.topics.iter_mut().map(|topic| &mut topic.config));
     all.extend(deployment.clients.iter_mut().map(|client| &mut client.config));
     all
+}
+
+/// Returns a setting that the check uses, and in which the reader of its file has replaced a byte.
+pub(super) fn find_undecoded(deployment: &mut Deployment) -> Option<(String, Setting)> {
+    let is_used =
+        |key: &str| matters(key) || ["broker.rack", "group.id"].contains(&key) || INSTANCE_KEYS.contains(&key);
+    let mut settings = all_settings(deployment).into_iter().flat_map(|settings| settings.clone());
+    settings.find(|(key, setting)| is_used(key) && !runtime::text::is_intact(&setting.value))
 }
 
 /// Hides the values of credentials. An unknown key may be one, so it keeps only a boolean or an amount.

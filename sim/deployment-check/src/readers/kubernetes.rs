@@ -170,7 +170,7 @@ fn config_map(resource: &Tree) -> Vec<Declaration> {
         if only_describes(&name) && !unread::has_acks(text) {
             continue;
         }
-        let file = InputFile { path: key.clone(), text: text.into(), role: FileRole::Found };
+        let file = InputFile { path: key.clone(), text: text.into(), role: FileRole::Found, mark: None };
         for mut declaration in unread::of_file(&file, &[]) {
             declaration.name = Some(format!("{name}/{key}"));
             declaration.origin = value.origin();

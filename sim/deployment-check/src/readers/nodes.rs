@@ -11,7 +11,7 @@ pub(super) const NODES_MAX: i32 = 1000;
 pub(super) const ROLES: &str = broker_keys::PROCESS_ROLES.name();
 pub(crate) const ZOOKEEPER: &str = "zookeeper.connect";
 pub(super) const RACK: &str = broker_keys::BROKER_RACK.name();
-const VOTERS: &str = broker_keys::CONTROLLER_QUORUM_VOTERS.name();
+pub(super) const VOTERS: &str = broker_keys::CONTROLLER_QUORUM_VOTERS.name();
 const BOOTSTRAP_SERVERS: &str = broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name();
 pub(crate) const ID_KEYS: [&str; 2] = ["node.id", "broker.id"];
 /// The first id that ZooKeeper generates.
@@ -30,15 +30,15 @@ pub(super) struct NodeSource {
 }
 
 impl NodeSource {
-    fn get(&self, key: &str) -> Option<&Setting> {
+    pub fn get(&self, key: &str) -> Option<&Setting> {
         self.config.get(key).filter(|setting| !setting.value.is_empty())
     }
 
-    fn list(&self, key: &str) -> Vec<&str> {
+    pub fn list(&self, key: &str) -> Vec<&str> {
         self.get(key).map(|setting| split_list(&setting.value).collect()).unwrap_or_default()
     }
 
-    fn id(&self) -> Option<i32> {
+    pub fn id(&self) -> Option<i32> {
         ID_KEYS.iter().find_map(|key| self.get(key)?.value.parse().ok().filter(|id| *id >= 0))
     }
 

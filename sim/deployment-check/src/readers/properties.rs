@@ -7,19 +7,67 @@ use super::{
     unread,
     variables::{self, Syntax},
 };
-use crate::model::{Client, ClientName, ClientRole, Declaration, Origin, PropertyOwner, Setting, Settings, kind};
+use crate::model::{Client, ClientName, ClientRole, Declaration, Gap, Origin, PropertyOwner, Setting, Settings, kind};
 use metadata::config::file;
-use scenario::{ScenarioError, properties_file};
+use runtime::text::ByteOrderMark;
+use scenario::{
+    ScenarioError,
+    properties_file::{self, PropertyLine},
+};
+
+/// Web pages and joined files leave these in a text.
+const ZERO_WIDTH: [char; 2] = ['\u{200b}', '\u{feff}'];
 
 /// Returns the last value of each key.
 pub(super) fn parse(path: &str, text: &str) -> Result<Settings, ScenarioError> {
-    let without_byte_order_mark = text.trim_start_matches('\u{feff}');
-    let lines = file::parse_lines(without_byte_order_mark).map_err(|message| Origin::of_file(path).error(message))?;
-    let mut settings = Settings::new();
-    for (line, key, value) in lines {
-        settings.insert(key, Setting::stated(value.trim().to_owned(), Origin::at(path, line)));
+    let lines = properties_file::parse(path, text)?;
+    properties_file::check_decoded(path, &lines, keys::matters)?;
+    Ok(to_settings(path, lines))
+}
+
+pub(super) fn to_settings(path: &str, lines: Vec<PropertyLine>) -> Settings {
+    let setting =
+        |(line, key, value): PropertyLine| (key, Setting::stated(value.trim().into(), Origin::at(path, line)));
+    lines.into_iter().map(setting).collect()
+}
+
+/// Returns a gap if Java reads other properties in a file than its editor shows. It takes every byte for a character of
+/// ISO 8859-1, and only spaces, tabs and form feeds for white space.
+pub(super) fn misread_by_java(file: &InputFile) -> Option<Gap> {
+    let gap = |line, cause: String, remedy: &str| Gap {
+        id: "encoding".into(),
+        value: file_name(&file.path).into(),
+        origin: Origin::at(&file.path, line),
+        cause,
+        remedy: remedy.into(),
+        hides: Vec::new(),
+    };
+    let save = "save the file as UTF-8 without a byte order mark";
+    if file.mark == Some(ByteOrderMark::Utf16) {
+        return Some(gap(1, "the file is UTF-16, in which Java finds no property".into(), save));
     }
-    Ok(settings)
+
+    let written = Vec::from_iter(file.text.lines());
+    let is_invisible = |symbol: char| !symbol.is_ascii() && (symbol.is_whitespace() || ZERO_WIDTH.contains(&symbol));
+    for (line, key, value) in file::parse_lines(&file.text).unwrap_or_default() {
+        let name = key.trim_matches(is_invisible);
+        if !keys::is_known(name) && !name.starts_with("spring.") {
+            continue;
+        }
+        if line == 1 && file.mark.is_some() {
+            let cause =
+                format!("Java takes the byte order mark for a part of the key {name}, and so ignores that line");
+            return Some(gap(line, cause, save));
+        }
+        let is_indented = written[line - 1].trim_ascii_start().starts_with(is_invisible);
+        if is_indented || name != key || value.trim_ascii().trim_matches(is_invisible) != value.trim_ascii() {
+            let cause = format!(
+                "Java takes an invisible character, such as a no-break space, for a part of {name} or its value"
+            );
+            return Some(gap(line, cause, "type that line again"));
+        }
+    }
+    None
 }
 
 pub(super) fn read(
@@ -28,6 +76,7 @@ pub(super) fn read(
     findings: &mut Findings,
 ) -> Result<(), ScenarioError> {
     let mut servers = Vec::new();
+    let mut misread = Vec::new();
     for (file, mut config) in files {
         for setting in config.values_mut() {
             setting.value = variables::expand(&setting.value, Syntax::Braces, &|name| context.variable(name));
@@ -37,12 +86,14 @@ pub(super) fn read(
 
         if is_for_server(file, &config) {
             properties_file::parse_for_server(&file.path, &file.text)?;
+            misread.extend(misread_by_java(file));
             servers.push(NodeSource { name, origin, config, storage: None });
             continue;
         }
         match client_roles(file, &config) {
             Ok(roles) => {
                 properties_file::check_syntax(&file.path, &file.text)?;
+                findings.gaps.extend(misread_by_java(file));
                 let name = ClientName::File(name);
                 let is_taken = findings.clients.iter().any(|other| other.name == name && other.origin != origin);
                 let name = if is_taken { ClientName::File(file.path.clone()) } else { name };
@@ -67,6 +118,8 @@ pub(super) fn read(
         if let Ok(deployment) = &mut deployment {
             let declare =
                 |node: &NodeSource| declaration(kind::SERVER, &node.origin, &node.config, &PropertyOwner::Server);
+            let is_own = |gap: &&Gap| members.iter().any(|node| node.origin.file == gap.origin.file);
+            deployment.gaps.extend(misread.iter().filter(is_own).cloned());
             deployment.declarations = members.iter().map(declare).collect();
         }
         let NodeSource { name, origin, .. } = members[0].clone();

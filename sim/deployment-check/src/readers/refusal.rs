@@ -229,7 +229,7 @@ pub(super) fn of_kubernetes(file: &InputFile, resources: &[&Tree]) -> Refusal {
 
 /// Names a resource that no reader takes, although its file has some that Strimzi's reader does.
 pub(super) fn of_resource(file: &InputFile, resource: &Tree) -> Refusal {
-    let alone = InputFile { path: file.path.clone(), text: resource.canonical_text(), role: file.role };
+    let alone = InputFile { path: file.path.clone(), text: resource.canonical_text(), role: file.role, mark: None };
     let kind = resource.text_at("kind").unwrap_or_default();
     let mut refusal = Refusal::new(&alone, format!("a Kubernetes {kind} in it creates topics"), CHECK_RUNNING);
     refusal.origin = resource.origin();

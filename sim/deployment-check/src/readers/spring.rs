@@ -1,21 +1,24 @@
 //! Pure. Reads the producers and consumers of Spring Boot applications, from YAML and from properties.
 //!
-//! The files of one directory are one application. Unless the user names the active profiles, each profile gives its own
+//! The files of one directory and of its `config` are one application. Unless the user names the active profiles, each profile gives its own
 //! clients. That includes one which changes only addresses, because a comparison needs each profile on both sides.
 
 mod binding;
+mod document;
+mod loading;
 mod profiles;
 
 use super::{
     Context, FileRole, Findings, InputFile,
     detection::extension,
-    directory, file_name, properties,
+    directory, file_name, normalized, properties,
     refusal::{self, Refusal},
     tree::{self, Tree},
     variables,
 };
 use crate::model::{Client, ClientName, ClientRole, Declaration, Origin, Settings, kind};
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
+use metadata::config::file;
 use profiles::SpringApplication;
 use scenario::ScenarioError;
 use std::path::Path;
@@ -50,20 +53,46 @@ pub(super) fn without_build_tokens(text: &str) -> String {
 /// Returns the documents of a file. In a properties file, a line `#---` separates them.
 pub(super) fn parse(file: &InputFile) -> Result<Vec<Settings>, ScenarioError> {
     if matches!(extension(&file.path), "yml" | "yaml") {
-        return Ok(tree::parse(&file.path, &without_build_tokens(&file.text))?.iter().map(Tree::flatten).collect());
+        return Ok(tree::parse(&file.path, &without_build_tokens(&file.text))?
+            .iter()
+            .map(Tree::flatten_for_spring)
+            .collect());
     }
-    let lines = Vec::from_iter(file.text.lines());
+    let written = Vec::from_iter(file.text.lines());
+    let mut lines = file::parse_lines(&file.text).map_err(|message| Origin::of_file(&file.path).error(message))?;
     let mut documents = Vec::new();
-    let mut lines_before = 0;
-    for part in lines.split(|line| matches!(line.trim_end(), "#---" | "!---")) {
-        let mut document = properties::parse(&file.path, &part.join("\n"))?;
-        for setting in document.values_mut() {
-            setting.origin.line = setting.origin.line.map(|line| line + lines_before);
-        }
-        documents.push(document);
-        lines_before += part.len() + 1;
+    for index in (0..written.len()).filter(|index| separates_documents(&written, *index)) {
+        let count = lines.partition_point(|(line, ..)| *line <= index);
+        documents.push(properties::to_settings(&file.path, lines.drain(..count).collect()));
     }
+    documents.push(properties::to_settings(&file.path, lines));
     Ok(documents)
+}
+
+/// Spring Boot takes `#---` for a part of a comment if another comment is next to it.
+fn separates_documents(lines: &[&str], index: usize) -> bool {
+    let is_separator = |line: &str| matches!(line.trim_end(), "#---" | "!---");
+    if !is_separator(lines[index]) {
+        return false;
+    }
+    let is_comment = |line: &&str| line.trim_start().starts_with(&lines[index][..1]) && !is_separator(line);
+    let has_text = |line: &&&str| !line.trim().is_empty();
+    !lines[..index].iter().rfind(has_text).is_some_and(is_comment)
+        && !lines[index + 1..].iter().find(has_text).is_some_and(is_comment)
+}
+
+/// Returns the root of the class path for a file with a standard name. A file with another name is an application of its
+/// own, as in the repository of a config server.
+fn home_of<'a>(file: &'a InputFile, context: &Context<'_>) -> &'a Path {
+    if !has_standard_name(&file.path) {
+        return Path::new(&file.path);
+    }
+    let own = directory(&file.path);
+    let has_main_file = |parent: &&Path| {
+        let path = |extension| normalized(parent.join("application").with_extension(extension));
+        ["yml", "yaml", "properties"].into_iter().any(|extension| context.peek("", &path(extension)).is_some())
+    };
+    own.parent().filter(|_| own.ends_with("config")).filter(has_main_file).unwrap_or(own)
 }
 
 pub(super) fn read(
@@ -71,18 +100,25 @@ pub(super) fn read(
     context: &Context<'_>,
     findings: &mut Findings,
 ) -> Result<(), ScenarioError> {
-    // A file with another name is an application of its own, as in the repository of a config server.
-    let mut applications: SortedMap<&Path, Vec<(&InputFile, Vec<Settings>)>> = SortedMap::new();
+    let mut homes: SortedMap<&Path, Vec<(&InputFile, Vec<Settings>)>> = SortedMap::new();
     for (file, documents) in files {
-        let home = if has_standard_name(&file.path) { directory(&file.path) } else { Path::new(&file.path) };
-        applications.entry(home).or_default().push((file, documents));
+        homes.entry(home_of(file, context)).or_default().push((file, documents));
     }
+    let mut applications = Vec::new();
+    let mut imported = SortedSet::new();
+    for (home, members) in homes {
+        let application = SpringApplication::load(home, &members, context)?;
+        if has_standard_name(&members[0].0.path) {
+            imported.extend(application.paths().cloned());
+        }
+        applications.push((home, members, application));
+    }
+    applications.retain(|(home, ..)| !imported.contains(&normalized(home)));
 
-    for (home, members) in applications {
-        let application = SpringApplication::load(&members, context)?;
+    for (home, members, mut application) in applications {
         findings.profiles.extend(application.profiles());
         let mut declaration = Declaration::new(kind::SPRING, None, Origin::of_file(&members[0].0.path));
-        let mut clients = clients(&application, home, context, findings, &mut declaration)?;
+        let mut clients = clients(&mut application, home, findings, &mut declaration)?;
         if members.iter().all(|(file, _)| file.role == FileRole::Producer) {
             clients.retain(|client| client.role == ClientRole::Producer);
         } else if members.iter().all(|(file, _)| file.role == FileRole::Consumer) {
@@ -112,7 +148,6 @@ pub(super) fn read(
                     .assumptions
                     .push("The files of inactive profiles are not checked: give their directory.".into());
             }
-            findings.gaps.extend(application.missing_imports(context));
             findings.clients.extend(clients);
         }
     }
@@ -120,15 +155,14 @@ pub(super) fn read(
 }
 
 fn clients(
-    application: &SpringApplication,
+    application: &mut SpringApplication<'_>,
     home: &Path,
-    context: &Context<'_>,
     findings: &mut Findings,
     declaration: &mut Declaration,
 ) -> Result<Vec<Client>, ScenarioError> {
     let mut clients = Vec::new();
-    for profiles in application.selections(&context.options.profiles) {
-        let environment = application.environment(&profiles, context);
+    for profiles in application.selections.clone() {
+        let environment = application.environment(&profiles)?;
         let stated = environment.value("spring.application.name").filter(|name| variables::unresolved(name).is_none());
         let with_profiles = |name: String| ClientName::Application { name, profiles: profiles.clone() };
         let mut name = with_profiles(stated.as_deref().unwrap_or("application").to_owned());
@@ -136,7 +170,11 @@ fn clients(
             name = with_profiles(module_name(home));
         }
 
-        clients.extend(binding::clients(&name, &environment, findings, declaration)?);
+        let found = binding::clients(&name, &environment, findings, declaration)?;
+        if !found.is_empty() {
+            findings.gaps.extend(environment.gaps);
+        }
+        clients.extend(found);
     }
     Ok(clients)
 }

@@ -6,6 +6,10 @@ use crate::{
     plan::{CheckOptions, CheckPlan},
     readers::{FileRole, InputFile, ReadOptions, Reading, read},
 };
+use runtime::text::TextFile;
+
+mod compose;
+mod spring;
 
 const COMPOSE: &str = include_str!("tests/compose-offsets-on-one-broker.yaml");
 const LIBRDKAFKA: &str = include_str!("tests/librdkafka-wrong-timeout.properties");
@@ -18,8 +22,9 @@ const ZOOKEEPER: &str = include_str!("tests/zookeeper-long-session.properties");
 type Files<'a> = &'a [(&'a str, &'a str)];
 
 fn try_read(files: Files<'_>, role: FileRole, beside: Files<'_>, options: &ReadOptions) -> Result<Reading, String> {
-    let files = files.iter().map(|&(path, text)| InputFile { path: path.into(), text: text.into(), role });
-    let open = |wanted: &str| beside.iter().find(|(path, _)| *path == wanted).map(|&(_, text)| text.to_owned());
+    let files = files.iter().map(|&(path, text)| InputFile::new(path.into(), TextFile::new(text.as_bytes()), role));
+    let open =
+        |wanted: &str| beside.iter().find(|(path, _)| *path == wanted).map(|(_, text)| TextFile::new(text.as_bytes()));
     read(&Vec::from_iter(files), options, &open).map_err(|error| error.to_string())
 }
 
@@ -499,4 +504,24 @@ fn unknown_variable_is_no_gap_if_its_key_changes_only_speed() {
     let text = "node.id=1\nnum.io.threads=${A}\nnum.partitions=${B}\nlog.retention.hours=${C}";
     assert_eq!(gap_ids(&one("p", text)), ["log.retention.hours"]);
     assert_eq!(gap_ids(&one("p", "retries=1\nsend.buffer.bytes=${A}\nacks=${B}")), ["acks"]);
+}
+
+#[test]
+fn properties_that_java_reads_differently_are_open_question() {
+    for (text, gaps) in [
+        ("\u{feff}min.insync.replicas=2\r\nnode.id=1", 1),
+        ("node.id=1\n\u{a0}min.insync.replicas=2", 1),
+        ("node.id=1\nmin.insync.replicas=2\u{a0}", 1),
+        ("\u{feff}acks=all", 1),
+        ("\u{feff}# Licensed\u{a0}\rnode.id=1\rReplication settings\rmin.insync.replicas=2", 0),
+    ] {
+        assert_eq!(gap_ids(&one("a.properties", text)), vec!["encoding"; gaps], "{text:?}");
+    }
+}
+
+#[test]
+fn value_that_cannot_be_decoded_is_refused_only_if_check_uses_it() {
+    let error = named(&[("p", "acks=1\ngroup.id=gr\u{fffd}n")]).unwrap_err();
+    assert!(error.starts_with("p:2: group.id is not UTF-8"), "{error}");
+    assert_eq!(one("p", "# \u{fffd}\nacks=1\nssl.key.password=gr\u{fffd}n").gaps, []);
 }

@@ -3,6 +3,7 @@
 //! Aliases and merge keys (`<<`) are expanded, so a value from an anchor has the anchor's line. Scalars stay text, so
 //! the version `3.10` does not become the number 3.1.
 
+mod merging;
 #[cfg(test)]
 pub(super) mod variants;
 
@@ -28,8 +29,18 @@ pub(super) struct Tree {
     file: Rc<str>,
     line: usize,
     content: Content,
-    /// Whether it has Compose's tag `!override` or `!reset`.
-    pub replaces: bool,
+    tag: Option<MergeTag>,
+    /// Whether it is a scalar without quotes.
+    is_plain: bool,
+}
+
+/// A tag with which a Compose file discards what earlier files have at a place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MergeTag {
+    /// The tagged value takes its place.
+    Override,
+    /// Nothing does.
+    Reset,
 }
 
 #[derive(Clone, Debug)]
@@ -117,6 +128,30 @@ impl Tree {
         let mut settings = Settings::new();
         self.flatten_into("", &mut settings);
         settings
+    }
+
+    /// Like [`Self::flatten`], as Spring Boot reads YAML: `yes` and `off` are booleans, and a key without a value is empty.
+    pub fn flatten_for_spring(&self) -> Settings {
+        let mut document = self.clone();
+        document.convert_for_spring();
+        document.flatten()
+    }
+
+    fn convert_for_spring(&mut self) {
+        match &mut self.content {
+            Content::Null => self.content = Content::Text(String::new()),
+            Content::Text(text) if self.is_plain => match text.as_str() {
+                "yes" | "Yes" | "YES" | "on" | "On" | "ON" => *text = "true".into(),
+                "no" | "No" | "NO" | "off" | "Off" | "OFF" => *text = "false".into(),
+                _ => {}
+            },
+            Content::Text(_) | Content::List(_) => {}
+            Content::Map(entries) => {
+                for value in entries.values_mut() {
+                    value.convert_for_spring();
+                }
+            }
+        }
     }
 
     fn flatten_into(&self, prefix: &str, settings: &mut Settings) {
@@ -213,7 +248,7 @@ fn item_names(items: &[Tree]) -> Vec<String> {
 /// The syntax is invalid, or the file is nested too deeply or expands too much.
 pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Tree>, ScenarioError> {
     let mut builder = Builder { file: path.into(), ..Builder::default() };
-    for next in Parser::new_from_str(text.trim_start_matches('\u{feff}')) {
+    for next in Parser::new_from_str(text) {
         let (event, span) = next.map_err(|error| {
             Origin::at(path, error.marker().line()).error(format!("this is not valid YAML or JSON: {}", error.info()))
         })?;
@@ -247,12 +282,16 @@ struct OpenCollection {
 impl Builder {
     /// Returns `None` if a limit is exceeded, or if an alias is within its own anchor.
     fn accept(&mut self, event: &Event<'_>, line: usize) -> Option<()> {
-        let replaces = event.tag().is_some_and(|tag| matches!(tag.suffix(), "override" | "reset"));
-        let mut tree = Tree { file: self.file.clone(), line, content: Content::Null, replaces };
+        let tag = match event.tag().map(|tag| tag.suffix()) {
+            Some("override") => Some(MergeTag::Override),
+            Some("reset") => Some(MergeTag::Reset),
+            _ => None,
+        };
+        let mut tree = Tree { file: self.file.clone(), line, content: Content::Null, tag, is_plain: false };
         match event {
             Event::Scalar { value, style, .. } => {
-                let is_plain = matches!(style, ScalarStyle::Plain { .. });
-                tree.content = if is_plain { unquoted(value) } else { Content::Text(value.to_string()) };
+                tree.is_plain = matches!(style, ScalarStyle::Plain { .. });
+                tree.content = if tree.is_plain { unquoted(value) } else { Content::Text(value.to_string()) };
                 self.finish(tree, event.anchor_id())
             }
             Event::Alias { anchor_id, .. } => {
@@ -294,13 +333,18 @@ impl Builder {
     }
 }
 
-/// Reads a scalar without quotes. A whole number may be written as `604_800_000`, or by Helm as `6.048e+08`.
+/// Reads a scalar without quotes. A whole number may be written as `604_800_000`, or by Helm as `6.048e+08`. The
+/// parsers of Compose, Kubernetes and Spring Boot all take `010` for an octal number.
 fn unquoted(text: &str) -> Content {
     if matches!(text, "" | "~" | "null" | "Null" | "NULL") {
         return Content::Null;
     }
     let number: Option<i64> = if text.contains("e+") {
         text.parse::<f64>().ok().and_then(|number| number.to_string().parse().ok())
+    } else if let Some(digits) = text.strip_prefix("0x") {
+        i64::from_str_radix(digits, 16).ok()
+    } else if let Some(digits) = text.strip_prefix('0').filter(|rest| rest.bytes().all(|it| it.is_ascii_digit())) {
+        i64::from_str_radix(digits, 8).ok()
     } else if text.contains('_') {
         text.replace('_', "").parse().ok()
     } else {
@@ -312,16 +356,22 @@ fn unquoted(text: &str) -> Content {
 /// Builds a mapping. Its own keys override merged ones, and an earlier merged mapping overrides a later one.
 fn pair_up(children: Vec<Tree>) -> SortedMap<String, Tree> {
     let mut entries = SortedMap::new();
+    let mut merged = Vec::new();
     let mut children = children.into_iter();
     while let (Some(key), Some(value)) = (children.next(), children.next()) {
         // Spring's `[linger.ms]: 5` is a list to YAML.
-        let Some(name) = key.items().first().and_then(Tree::text) else { continue };
-        if name == "<<" {
-            for (name, merged) in value.items().iter().flat_map(Tree::entries) {
-                entries.entry(name.clone()).or_insert_with(|| merged.clone());
-            }
-        } else {
-            entries.insert(name.to_owned(), Tree { line: key.line, ..value });
+        match key.items().first().and_then(Tree::text) {
+            Some("<<") => merged.push(value),
+            Some(name) => drop(entries.insert(name.to_owned(), Tree { line: key.line, ..value })),
+            None => {}
+        }
+    }
+
+    for (name, value) in merged.iter().flat_map(Tree::items).flat_map(Tree::entries) {
+        let own = entries.entry(name.clone()).or_insert_with(|| value.clone());
+        // Compose removes a key with `!reset` before it merges, which uncovers the merged value.
+        if own.tag == Some(MergeTag::Reset) && value.tag.is_none() {
+            *own = Tree { tag: Some(MergeTag::Override), ..value.clone() };
         }
     }
     entries
@@ -342,8 +392,8 @@ mod tests {
 
     #[test]
     fn whole_number_has_only_digits_unless_quoted() {
-        let documents = parse("f", "a: [6.048e+08, 1_000, '1_000', 1.55e+01]").unwrap();
-        assert_eq!(documents[0].texts_at("a"), ["604800000", "1000", "1_000", "1.55e+01"]);
+        let documents = parse("f", "a: [6.048e+08, 1_000, '1_000', 1.55e+01, 010, 0x10]").unwrap();
+        assert_eq!(documents[0].texts_at("a"), ["604800000", "1000", "1_000", "1.55e+01", "8", "16"]);
     }
 
     #[test]

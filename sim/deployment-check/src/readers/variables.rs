@@ -3,6 +3,7 @@
 //! A variable without a value stays in the text as `${NAME}`. Whether that matters depends on the key, and is decided
 //! once all files are read. The environment of the process is never used, so every machine gets the same result.
 
+use super::InputFile;
 use crate::model::{Origin, Setting, Settings};
 
 /// The most variables that one value may expand. Spring's placeholders can refer to each other in a circle.
@@ -119,10 +120,10 @@ fn split_braces(text: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// Returns the assignments of a `.env` file or a script. A value may use `outer` and the earlier lines.
+/// Returns the assignments of a script. A value may use `outer` and the earlier lines.
 pub(super) fn assignments(path: &str, text: &str, outer: Lookup<'_>) -> Settings {
     let mut variables = Settings::new();
-    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+    for (number, line) in (1..).zip(text.lines()) {
         let (name, rest) = split_name(line.trim().trim_start_matches("export ").trim_start_matches("local "));
         let Some(written) = rest.trim_start().strip_prefix(['=', ':']).map(str::trim) else { continue };
 
@@ -135,6 +136,52 @@ pub(super) fn assignments(path: &str, text: &str, outer: Lookup<'_>) -> Settings
         variables.insert(name.to_owned(), Setting::stated(value, Origin::at(path, number)));
     }
     variables
+}
+
+/// Adds the variables of a file in the syntax of Compose's `.env` to `variables`. A value may use `outer`, and then those.
+/// A name without a value takes that of `outer`, or else of the shell, which is unknown.
+pub(super) fn read_env_file(file: &InputFile, outer: Lookup<'_>, variables: &mut Settings) {
+    let mut lines = (1..).zip(file.text.lines());
+    while let Some((number, line)) = lines.next() {
+        let line = line.trim().trim_start_matches("export ");
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let lookup = |name: &str| outer(name).or_else(|| known_value(variables, name));
+        let (name, value) = match line.split_once(['=', ':']) {
+            Some((name, written)) => {
+                let further = &mut lines.by_ref().map(|(_, line)| line);
+                (name.trim(), env_value(written.trim_start(), further, &lookup))
+            }
+            None => (line, lookup(line).unwrap_or_else(|| placeholder(line))),
+        };
+        variables.insert(name.to_owned(), Setting::stated(value, Origin::at(&file.path, number)));
+    }
+}
+
+/// Returns the value of a variable, unless only the shell could have set it.
+pub(super) fn known_value(variables: &Settings, name: &str) -> Option<String> {
+    variables.get(name).map(|setting| setting.value.clone()).filter(|value| *value != placeholder(name))
+}
+
+/// A value in quotes continues in the `further` lines until its closing quote.
+fn env_value<'a>(written: &'a str, further: &mut dyn Iterator<Item = &'a str>, lookup: Lookup<'_>) -> String {
+    let Some(quote) = written.chars().next().filter(|first| matches!(first, '"' | '\'')) else {
+        return expand(before(written, " #").trim(), Syntax::Compose, lookup);
+    };
+    let mut symbols = written[1..].chars().chain(further.flat_map(|line| ['\n'].into_iter().chain(line.chars())));
+    let mut value = String::new();
+    while let Some(symbol) = symbols.next().filter(|symbol| *symbol != quote) {
+        match (symbol == '\\').then(|| symbols.next()).flatten() {
+            None => value.push(symbol),
+            Some(escaped) if escaped == quote => value.push(quote),
+            Some('n') if quote == '"' => value.push('\n'),
+            Some('$') if quote == '"' => value.push_str("$$"),
+            Some('\\') if quote == '"' => value.push('\\'),
+            Some(other) => value.extend(['\\', other]),
+        }
+    }
+    if quote == '"' { expand(&value, Syntax::Compose, lookup) } else { value }
 }
 
 fn before<'a>(text: &'a str, end: &str) -> &'a str {

@@ -1,12 +1,19 @@
 //! Pure. What a verdict does not promise, even if it is `ok`.
 
 use crate::{
+    model::Platform,
     plan::{CheckPlan, FIRST_WITH_ELR},
     standard::Failure,
 };
 
 /// Says in one line which kinds of incident a check covers, and which it does not.
 pub(super) fn coverage(plan: &CheckPlan) -> String {
+    if plan.layout.deployment.platform == Platform::Compose {
+        return "Covers failures of single containers and volumes. Not checked: capacity, faulty hardware, credentials, ACLs. \
+                The services of a Compose file share one machine: a loss of its power is the failure blackout, and can lose \
+                acknowledged records."
+            .into();
+    }
     let (covered, site) = if plan.layout.zones().is_empty() {
         ("nodes and disks", "a zone or site")
     } else {

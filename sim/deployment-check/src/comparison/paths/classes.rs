@@ -134,11 +134,7 @@ pub(super) fn treatment(pair: DeclarationPair<'_>, own: &str, layout: &Layout) -
     // No rule or run has the value of an unknown variable.
     let is_unknown = after.is_some_and(|after| unresolved(&after.text).is_some());
     let is_unseen = treatment == Treatment::Judged && is_unknown;
-    if is_unseen || conflicts::exists(pair, own, &layout.deployment.declarations) {
-        Treatment::Unjudged
-    } else {
-        treatment
-    }
+    if is_unseen || conflicts::exists(pair, own, &layout.deployment) { Treatment::Unjudged } else { treatment }
 }
 
 impl Class {

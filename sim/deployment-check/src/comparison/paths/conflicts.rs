@@ -2,8 +2,8 @@
 
 use super::{DeclarationPair, classes::items};
 use crate::{
-    model::{Declaration, kind},
-    readers::{quantity, unresolved},
+    model::{Declaration, Deployment, PropertyOwner, Settings, kind},
+    readers::{binary_size, quantity, unresolved},
 };
 use collections::SortedSet;
 
@@ -19,6 +19,19 @@ const DEPLOY_LIMIT: &str = "deploy/resources/limits/memory";
 /// The share of a container's memory that a heap can have. The JVM also needs memory outside its heap.
 const HEAP_SHARE_MAX: f64 = 0.9;
 
+/// The key of a topic, that of the brokers' default for it, and Kafka's default.
+type Limit = (&'static str, &'static str, i64);
+/// Pairs of which the first must not exceed the second. A batch that is larger than a segment fails with
+/// `RECORD_LIST_TOO_LARGE`, and Kafka refuses the other pair. The default for a batch leaves out its 12 bytes of overhead, so
+/// that the common segment of 1 MiB passes.
+const ORDERED_LIMITS: [[Limit; 2]; 2] = [
+    [("max.message.bytes", "message.max.bytes", 1 << 20), ("segment.bytes", "log.segment.bytes", 1 << 30)],
+    [
+        ("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", 0),
+        ("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", i64::MAX),
+    ],
+];
+
 /// Where a `KafkaConnect` names its group and each of its topics, in the API versions `v1` and `v1beta2`, and the default.
 const CONNECT_STATE: [[&str; 3]; 4] = [
     ["spec/groupId", "spec/config/group.id", "connect-cluster"],
@@ -27,15 +40,46 @@ const CONNECT_STATE: [[&str; 3]; 4] = [
     ["spec/statusStorageTopic", "spec/config/status.storage.topic", "connect-cluster-status"],
 ];
 
-/// Returns whether the new value at a path conflicts with another. `all` are the declarations after the change.
-pub(super) fn exists(pair: DeclarationPair<'_>, own: &str, all: &[Declaration]) -> bool {
+/// Returns whether the new value at a path conflicts with another. `deployment` is the one after the change.
+pub(super) fn exists(pair: DeclarationPair<'_>, own: &str, deployment: &Deployment) -> bool {
+    let all = &deployment.declarations;
     skips_step_of_upgrade(pair, own)
+        || reverses_order_of_limits(pair, own, deployment)
         || advertises_unknown_listener(pair, own)
         || takes_port_of_other_listener(pair, own)
         || binds_port_twice(pair, own)
         || heap_does_not_fit(pair, own, all)
         || joins_group_of_other_application(pair, own, all)
         || shares_state_of_other_connect_cluster(pair, own, all)
+}
+
+/// Recognizes a change of one of [`ORDERED_LIMITS`], after which a topic or the brokers' defaults have them the wrong way round.
+fn reverses_order_of_limits(pair: DeclarationPair<'_>, own: &str, deployment: &Deployment) -> bool {
+    let Some(property) = pair.values_at(own).into_iter().flatten().find_map(|value| value.property.as_ref()) else {
+        return false;
+    };
+    let none = Settings::new();
+    let mut topics = Vec::from_iter(deployment.topics.iter().map(|topic| &topic.config));
+    if property.owner == PropertyOwner::Topic {
+        let origin = &pair.latest().origin;
+        topics = deployment.topics.iter().filter(|topic| topic.origin == *origin).map(|topic| &topic.config).collect();
+    } else {
+        topics.push(&none);
+    }
+    let nodes = Vec::from_iter(deployment.brokers().map(|node| &node.config).chain([&none]));
+
+    let is_reversed = |limits: &[Limit; 2], topic: &Settings, node: &Settings| {
+        let [lower, upper] = limits.map(|(of_topic, of_server, default)| {
+            let stated = topic.get(of_topic).or(node.get(of_server)).or(deployment.config.get(of_server));
+            stated.and_then(|setting| setting.value.parse().ok()).unwrap_or(default)
+        });
+        lower > upper
+    };
+    let has_key = |limits: &&[Limit; 2]| {
+        limits.iter().any(|(of_topic, of_server, _)| [*of_topic, *of_server].contains(&property.key.as_str()))
+    };
+    let mut changed = ORDERED_LIMITS.iter().filter(has_key);
+    changed.any(|limits| topics.iter().any(|topic| nodes.iter().any(|node| is_reversed(limits, topic, node))))
 }
 
 /// The brokers that still run the old version do not understand the new protocol, and there is no way back.
@@ -125,11 +169,6 @@ impl JvmMemory {
         let starts = self.initial_heap.is_none_or(|initial| initial <= heap);
         starts && self.limit.is_none_or(|limit| heap <= HEAP_SHARE_MAX * limit)
     }
-}
-
-/// Parses a size of the JVM or of Compose, such as `2g` or `2gb`, whose units are powers of 1024.
-fn binary_size(text: &str) -> Option<f64> {
-    quantity(&format!("{}i", text.trim_end_matches(['b', 'B'])))
 }
 
 /// The two applications then share the partitions of a topic that both read, and each misses records. The group of

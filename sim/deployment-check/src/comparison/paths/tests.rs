@@ -17,9 +17,12 @@ fn try_read(directory: &str, files: &Files<'_>) -> Option<Deployment> {
         path: format!("{directory}/{name}"),
         text: text.into(),
         role: FileRole::Found,
+        mark: None,
     };
     let files = Vec::from_iter(files.iter().map(file));
-    let open = |path: &str| files.iter().find(|file| file.path == path).map(|file| file.text.clone());
+    let open = |path: &str| {
+        files.iter().find(|file| file.path == path).map(|file| runtime::text::TextFile::new(file.text.as_bytes()))
+    };
     Some(read(&files, &ReadOptions::default(), &open).ok()?.deployment)
 }
 
@@ -535,4 +538,12 @@ fn reference_lists_each_harmless_class() {
     for name in classes::harmless_names() {
         assert!(reference.contains(&format!("| {name} |")), "{name}");
     }
+}
+
+#[test]
+fn segment_below_largest_batch_is_open_question() {
+    let config = "config: { max.message.bytes: 10485760, segment.bytes: 1073741824 },";
+    let text = STRIMZI.replace("partitions: 6,", config);
+    let asks = |to: &str| !asked(&[("k.yaml", &text)], &[("k.yaml", &text.replace("1073741824", to))]).is_empty();
+    assert_eq!([asks("2097152"), asks("20971520")], [true, false]);
 }

@@ -211,7 +211,7 @@ mod tests {
         let options = ReadOptions { library: Some(library.into()), ..ReadOptions::default() };
         let [old, new] = [old, new].map(|line| {
             let text = format!("acks=all\ngroup.id=billing\n{line}");
-            let file = InputFile { path: "client.properties".into(), text, role: FileRole::Named };
+            let file = InputFile { path: "client.properties".into(), text, role: FileRole::Named, mark: None };
             let deployment = crate::readers::read(&[file], &options, &|_| None).unwrap().deployment;
             CheckPlan::new(&deployment, &CheckOptions::default()).unwrap()
         });

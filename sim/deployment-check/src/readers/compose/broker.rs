@@ -2,14 +2,16 @@
 
 use super::{
     image::Image,
-    project::{MISSING_FILE, Service, words},
+    network,
+    project::Project,
+    service::{MISSING_FILE, Service, words},
     topics::statements,
 };
 use crate::{
     model::{Gap, HiddenSetting, Setting, Settings, Storage, path},
     readers::{
         Context, file_name, keys,
-        nodes::{NodeSource, ROLES, ZOOKEEPER},
+        nodes::{ID_KEYS, NodeSource, ROLES, VOTERS, ZOOKEEPER},
         properties,
         refusal::CHECK_RUNNING,
         storage::DEFAULT_DIRECTORY,
@@ -23,7 +25,7 @@ const START_SCRIPT: &str = "kafka-server-start";
 const BROKER_KEYS: [&str; 5] =
     ["advertised.host.name", "advertised.listeners", "advertised.port", "broker.id", "listeners"];
 
-const CLUSTER_ID_VARIABLES: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
+pub(super) const CLUSTER_ID_VARIABLES: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
 /// A service that runs a broker or a controller.
 pub(super) struct KafkaService<'a> {
@@ -64,7 +66,7 @@ impl<'a> KafkaService<'a> {
             kafka.start_by_unknown_image(reference, context)?;
         }
         kafka.apply_scripts(context);
-        kafka.node.storage = Some(kafka.storage(named));
+        kafka.node.storage = Some(kafka.storage());
         Ok(Some(kafka))
     }
 
@@ -81,10 +83,47 @@ impl<'a> KafkaService<'a> {
         places.any(|place| path::is_within(place, source))
     }
 
-    fn storage(&self, image: Option<Image>) -> Storage {
+    /// Returns the image, if it is a known one.
+    pub fn image(&self) -> Option<Image> {
+        Image::named(&self.service.image.as_ref()?.value)
+    }
+
+    /// Returns the paths of the data within the container.
+    pub fn directories(&self) -> Storage {
+        let default_directory = self.image().map_or(DEFAULT_DIRECTORY, Image::data_directory);
+        Storage::from_properties(&self.node.config, default_directory, &self.service.origin)
+    }
+
+    /// Returns whether its image or its command is Kafka's. Any other service may be an application with the same variables.
+    fn runs_kafka(&self) -> bool {
+        self.image().is_some() || self.service.command().is_some_and(|command| command.value.contains(START_SCRIPT))
+    }
+
+    fn is_configured(&self) -> bool {
+        self.node.get(ZOOKEEPER).is_some() || self.node.config.keys().any(|key| keys::is_only_of_servers(key))
+    }
+
+    fn image_name(&self) -> Option<&'a str> {
+        self.service.image.as_ref().map(|image| image.value.as_str())
+    }
+
+    /// Returns whether it states an id, or has a script that may work one out.
+    fn may_have_id(&self) -> bool {
+        ID_KEYS.iter().any(|key| self.node.get(key).is_some())
+            || self.service.command().is_some()
+            || self.service.variables().keys().any(|name| name.ends_with("_ID_COMMAND"))
+    }
+
+    /// Returns whether its own listeners or voters name it.
+    fn has_own_address(&self, project: &Project<'_>) -> bool {
+        let keys = ["advertised.listeners", "advertised.host.name", "listeners", VOTERS];
+        let mut hosts = keys.into_iter().flat_map(|key| self.node.list(key)).map(|address| network::split(address).0);
+        hosts.any(|host| project.service_at(host).is_some_and(|service| service.name == self.service.name))
+    }
+
+    fn storage(&self) -> Storage {
         let service = self.service;
-        let default_directory = image.map_or(DEFAULT_DIRECTORY, Image::data_directory);
-        let inside = Storage::from_properties(&self.node.config, default_directory, &service.origin);
+        let inside = self.directories();
         let volume = inside.logs.first().and_then(|path| service.volume_at(path));
         let environment = service.variables();
         let cluster_id = CLUSTER_ID_VARIABLES.iter().find_map(|name| environment.get(*name));
@@ -121,6 +160,7 @@ impl<'a> KafkaService<'a> {
         match self.service.mounted(path, context) {
             Some(Ok(file)) => {
                 self.node.config = properties::parse(&file.path, &file.text)?;
+                self.gaps.extend(properties::misread_by_java(&file));
                 return Ok(true);
             }
             // A directory further up is mounted for the data.
@@ -283,13 +323,26 @@ fn is_node(service: &Service, image: Option<Image>) -> bool {
             starts_image || (is_configured && !command.value.contains("kafka-topics"))
         }
         None if image.is_some() => true,
-        // Applications often share an `env_file` with the brokers.
-        _ => (is_configured || mounted_properties(service).is_some()) && is_called_kafka(service),
+        _ => is_configured || mounted_properties(service).is_some(),
     }
 }
 
-fn is_called_kafka(service: &Service) -> bool {
-    let names = format!("{} {}", service.name, service.image.as_ref().map_or("", |image| &image.value));
-    let has_word = |words: &[&str]| words.iter().any(|word| names.contains(word));
-    has_word(&["kafka", "broker", "controller"]) && !has_word(&["-ui", "connect", "exporter", "manager", "zookeeper"])
+/// Removes the services that only have a node's settings: applications that share an `env_file` with the brokers, and
+/// templates for `extends`. Returns the names of the templates.
+pub(super) fn remove_others(services: &mut Vec<KafkaService<'_>>, project: &Project<'_>) -> Vec<String> {
+    services.retain(|kafka| kafka.runs_kafka() || kafka.is_configured() || kafka.service.name.contains("kafka"));
+    let is_certain = |kafka: &KafkaService<'_>| kafka.runs_kafka() || kafka.has_own_address(project);
+    let certain_ids = Vec::from_iter(services.iter().filter(|kafka| is_certain(kafka)).map(|kafka| kafka.node.id()));
+    let images = Vec::from_iter(services.iter().filter(|kafka| is_certain(kafka)).map(|kafka| kafka.image_name()));
+    let has_any_id = services.iter().any(|kafka| kafka.node.id().is_some());
+    services.retain(|kafka| match kafka.node.id() {
+        _ if is_certain(kafka) => true,
+        id @ Some(_) => !certain_ids.contains(&id),
+        None if images.is_empty() => !has_any_id,
+        None => images.contains(&kafka.image_name()),
+    });
+
+    // Only ZooKeeper generates ids.
+    let is_template = |kafka: &KafkaService<'_>| has_any_id && kafka.node.get(ROLES).is_some() && !kafka.may_have_id();
+    services.extract_if(.., |kafka| is_template(kafka)).map(|kafka| kafka.node.name).collect()
 }

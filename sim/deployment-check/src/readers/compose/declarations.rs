@@ -1,10 +1,6 @@
 //! Pure. Declares the services of a Compose project, as far as they concern Kafka.
 
-use super::{
-    broker::KafkaService,
-    image::split_reference,
-    project::{Project, Service},
-};
+use super::{broker::KafkaService, image::split_reference, project::Project, service::Service};
 use crate::{
     model::{Basis, Declaration, PropertyOwner, Setting, kind, path},
     readers::{Context, file_name, refusal, unread},

@@ -60,6 +60,10 @@ pub(super) fn split_reference(reference: &str) -> (&str, &str) {
 }
 
 impl Image {
+    /// The paths at which the guides to the images mount a volume for the data, besides those that end in `/data`.
+    pub const USUAL_VOLUMES: [&str; 5] =
+        ["/bitnami", "/bitnami/kafka", "/kafka", "/tmp/kraft-combined-logs", "/var/lib/kafka"];
+
     /// Recognizes an image in any registry.
     pub fn named(reference: &str) -> Option<Self> {
         let (repository, _) = split_reference(reference);
@@ -121,6 +125,11 @@ impl Image {
             Self::Bitnami => "/bitnami/kafka/data",
             Self::Wurstmeister => "/kafka/kafka-logs-HOSTNAME",
         }
+    }
+
+    /// Returns the `VOLUME` of the image for data. It hides that path of a volume which is mounted further up.
+    pub fn own_volume(self) -> Option<&'static str> {
+        matches!(self, Self::Apache | Self::Confluent | Self::ConfluentLocal).then_some("/var/lib/kafka/data")
     }
 
     /// Returns the paths at which a mounted file replaces the image's `server.properties`.

@@ -4,7 +4,7 @@
 
 use super::{
     image::Image,
-    project::{Service, words},
+    service::{Service, words},
 };
 use crate::{
     model::{Declaration, Deployment, Gap, HiddenSetting, Origin, Setting, Settings, Topic, kind},

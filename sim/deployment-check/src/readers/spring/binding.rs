@@ -1,6 +1,9 @@
 //! Pure. Turns the properties under `spring.kafka` into those of Kafka's clients, as Spring Boot's `KafkaProperties` does.
 
-use super::profiles::{Environment, SpringProperty, relaxed};
+use super::{
+    document::{SpringProperty, relaxed},
+    profiles::Environment,
+};
 use crate::{
     model::{self, Client, ClientName, ClientRole, Declaration, Gap, PropertyOwner, Setting, Settings, path},
     readers::{Findings, keys, refusal::GIVE_CLIENT, shortened, unread, variables},
@@ -19,8 +22,10 @@ enum Notation {
     Duration,
     /// `32KB`, in powers of 1,024.
     Size,
-    /// A constant of a Java enum or a boolean, in any case, and with dashes or underscores.
+    /// A constant of a Java enum, in any case, and with dashes, underscores or neither.
     Constant,
+    /// `true`, `yes`, `on`, `1`, or their opposites.
+    Boolean,
 }
 
 /// Spring Boot's key within a section, Kafka's key, and the notation of the value.
@@ -44,7 +49,7 @@ const PRODUCER_FIELDS: &[Field] = &[
 const CONSUMER_FIELDS: &[Field] = &[
     ("auto-commit-interval", "auto.commit.interval.ms", Notation::Duration),
     ("auto-offset-reset", "auto.offset.reset", Notation::Plain),
-    ("enable-auto-commit", "enable.auto.commit", Notation::Constant),
+    ("enable-auto-commit", "enable.auto.commit", Notation::Boolean),
     ("fetch-max-wait", "fetch.max.wait.ms", Notation::Duration),
     ("fetch-min-size", "fetch.min.bytes", Notation::Size),
     ("group-id", "group.id", Notation::Plain),
@@ -55,6 +60,10 @@ const CONSUMER_FIELDS: &[Field] = &[
     ("max-poll-records", "max.poll.records", Notation::Plain),
     ("value-deserializer", "value.deserializer", Notation::Plain),
 ];
+
+const COMPOUND_CONSTANTS: [&str; 4] = ["count_time", "manual_immediate", "read_committed", "read_uncommitted"];
+/// Spring Boot has a default of its own for this key of a consumer, which overrides the common properties.
+const ISOLATION_LEVEL: &str = "isolation.level";
 
 /// The sections that only concern logins, metrics and the creation of topics.
 const INERT_SECTIONS: [&str; 6] = ["admin.", "consumer.ssl.", "jaas.", "producer.ssl.", "ssl.", "template."];
@@ -97,7 +106,16 @@ pub(super) fn clients(
             continue;
         }
         let origin = own.values().map(|setting| &setting.origin).min().unwrap_or(&first.setting.origin).clone();
-        let config = common.clone().into_iter().chain(own).collect();
+        let mut config = common.clone();
+        if role == ClientRole::Consumer
+            && let Some(ignored) = config.remove(ISOLATION_LEVEL)
+        {
+            findings.assumptions.push(format!(
+                "Spring Boot overrides {ISOLATION_LEVEL} at {}: write spring.kafka.consumer.isolation-level.",
+                ignored.origin
+            ));
+        }
+        config.extend(own);
         clients.push(Client { name: name.clone(), role, library: Some(LIBRARY.into()), config, origin });
     }
     Ok(clients)
@@ -129,7 +147,15 @@ impl<'a> Binder<'a> {
         let value = match notation {
             _ if variables::unresolved(&text).is_some() => text,
             Notation::Plain => text,
-            Notation::Constant => text.to_lowercase().replace('-', "_"),
+            Notation::Constant => {
+                let known = COMPOUND_CONSTANTS.into_iter().find(|constant| relaxed(constant) == relaxed(&text));
+                known.map_or_else(|| text.to_lowercase().replace('-', "_"), String::from)
+            }
+            Notation::Boolean => match text.to_lowercase().as_str() {
+                "true" | "yes" | "on" | "1" => "true".into(),
+                "false" | "no" | "off" | "0" => "false".into(),
+                _ => return Err(invalid("true or false")),
+            },
             Notation::Duration => milliseconds(&text).ok_or_else(|| invalid("a duration such as 5s"))?.to_string(),
             Notation::Size => bytes(&text).ok_or_else(|| invalid("a size such as 32KB"))?.to_string(),
         };

@@ -1,0 +1,105 @@
+//! Tests of how Compose files are merged, and of what accounts for a node's service.
+
+use super::*;
+
+const NORTH_VOLUME: &str = "volumes: [\"north:/var/lib/kafka/data\"]";
+
+fn directory(files: Files<'_>) -> Deployment {
+    let found = Vec::from_iter(files.iter().copied().filter(|(path, _)| path.ends_with("ml")));
+    try_read(&found, FileRole::Found, files, &ReadOptions::default()).unwrap().deployment
+}
+
+#[test]
+fn files_are_merged_as_compose_merges_them() {
+    let main = "services: { k: { image: apache/kafka, env_file: a.env } }";
+    let partitions = |further: Files<'_>| {
+        let own = [("compose.yaml", main), ("a.env", "KAFKA_NUM_PARTITIONS=3"), ("b.env", "KAFKA_NUM_PARTITIONS")];
+        directory(&[further, &own].concat()).config.get("num.partitions").map(|setting| setting.value.clone())
+    };
+    let with_b = "services: { k: { env_file: b.env } }";
+    let listed = (".env", "COMPOSE_FILE=compose.yaml:more/prod.yaml\nKAFKA_NUM_PARTITIONS=6");
+    assert_eq!(partitions(&[listed, ("more/prod.yaml", with_b)]).unwrap(), "6");
+    assert_eq!(partitions(&[("compose.override.yaml", "services: { k: { env_file: !reset [] } }")]), None);
+    assert_eq!(partitions(&[("a.env", "KAFKA_NUM_PARTITIONS=4\nA='b\nKAFKA_NUM_PARTITIONS=5\n'")]).unwrap(), "4");
+}
+
+#[test]
+fn later_file_removes_service() {
+    let deployment =
+        directory(&[("compose.yaml", COMPOSE), ("compose.override.yaml", "services: { west: !reset null }")]);
+    assert_eq!(gap_ids(&deployment), ["controller.quorum.voters"]);
+}
+
+#[test]
+fn what_would_keep_nodes_from_forming_cluster_is_open_question() {
+    for (old, new, ids) in [
+        ("KAFKA_NODE_ID: 1", "KAFKA_NODE_ID: 1, CLUSTER_ID: other", "CLUSTER_ID"),
+        ("east:/var", "north:/var", "volumes"),
+        ("north:/var/lib/kafka/data", "north:/var/lib/kafka/data:ro", "volumes"),
+        ("north:/var/lib/kafka/data", "north:/var/lib/kafka", "volumes"),
+        ("  KAFKA_LOG_DIRS", "  #", "volumes"),
+        ("north: {}", "north: { driver: other }", "volumes"),
+        ("2@east:9093", "2@easy:9093", "controller.quorum.voters"),
+        ("2@east:9093", "2@east:9094", "controller.quorum.voters"),
+        ("APPS://east", "APPS://localhost", "advertised.listeners"),
+        ("APPS://east", "APPS://west", "advertised.listeners"),
+        ("APPS://east", "APPS://east.example", ""),
+    ] {
+        assert_eq!(gap_ids(&one("c.yaml", &COMPOSE.replace(old, new))).join(" "), ids, "{new}");
+    }
+}
+
+#[test]
+fn each_key_of_node_is_evaluated_harmless_or_open_question() {
+    for (line, id) in [
+        ("restart: always", None),
+        ("stop_grace_period: 1m30s", None),
+        ("stop_grace_period: 1s", Some("stop_grace_period")),
+        ("stop_signal: SIGKILL", Some("stop_signal")),
+        ("volumes_from: [east]", Some("volumes_from")),
+        ("network_mode: none", Some("network_mode")),
+        ("networks: [apart]", Some("controller.quorum.voters")),
+        ("deploy: { resources: { limits: { memory: 1G } } }", Some("mem_limit")),
+        ("key_of_later_version: 1", Some("key_of_later_version")),
+    ] {
+        let deployment = one("c.yaml", &COMPOSE.replace(NORTH_VOLUME, &format!("{NORTH_VOLUME}\n    {line}")));
+        assert_eq!(gap_ids(&deployment).first().copied(), id, "{line}");
+    }
+}
+
+#[test]
+fn data_in_memory_is_ephemeral() {
+    for (old, new) in [
+        (NORTH_VOLUME, "tmpfs: /var/lib/kafka/data:size=1g"),
+        (NORTH_VOLUME, "volumes: [{ type: tmpfs, target: /var/lib/kafka/data }]"),
+        ("north: {}", "north: { driver_opts: { type: tmpfs, device: tmpfs } }"),
+    ] {
+        let nodes = one("c.yaml", &COMPOSE.replace(old, new)).nodes;
+        assert_eq!(Vec::from_iter(nodes.iter().map(|node| node.ephemeral.is_some())), [true, false, false], "{new}");
+    }
+}
+
+#[test]
+fn template_and_application_with_variables_of_nodes_are_no_nodes() {
+    for image in ["apache/kafka:4.3.1", "kafka-shop"] {
+        let text =
+            COMPOSE.replace("  viewer:", &format!("  base: {{ image: '{image}', environment: *node }}\n  viewer:"));
+        assert_eq!(layout(&one("c.yaml", &text)), "1BC 2BC 3BC", "{image}");
+    }
+}
+
+#[test]
+fn zookeeper_is_counted_under_each_of_its_names() {
+    for names in ["container_name: zoo", "hostname: zoo", "networks: { default: { aliases: [zoo] } }"] {
+        let broker = "image: cp-kafka, environment: ['KAFKA_ZOOKEEPER_CONNECT=zoo:2181,z:2181']";
+        let deployment =
+            one("c.yaml", &format!("services: {{ z: {{ image: zookeeper, {names} }}, k: {{ {broker} }} }}"));
+        assert_eq!(deployment.zookeeper_servers.unwrap().value, 1, "{names}");
+    }
+}
+
+#[test]
+fn verdict_says_that_nodes_share_machine() {
+    let verdict = crate::verdict::CheckVerdict::of(&plan_of("c.yaml", COMPOSE), &[], &[]);
+    assert!(verdict.coverage.contains("one machine"), "{}", verdict.coverage);
+}

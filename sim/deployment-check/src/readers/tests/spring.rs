@@ -1,0 +1,48 @@
+//! Tests of the order of Spring Boot's documents, and of its notations.
+
+use super::*;
+
+/// Returns a value of the only client, with the profile `prod`.
+fn value(files: Files<'_>, key: &str) -> Option<String> {
+    let options = ReadOptions { profiles: vec!["prod".into()], ..ReadOptions::default() };
+    let clients = try_read(files, FileRole::Found, files, &options).unwrap().deployment.clients;
+    let [client] = &clients[..] else { panic!("{clients:?}") };
+    client.config.get(key).map(|setting| setting.value.clone())
+}
+
+#[test]
+fn documents_override_each_other_as_in_spring_boot() {
+    let acks = |value: &str| format!("spring.kafka.producer.acks: {value}\n");
+    let importing = "spring.config.import: classpath:kafka.yml\n";
+    let with_later = format!("{importing}---\nspring.config.activate.on-profile: prod\n{}", acks("1"));
+    let commented = format!("{}#---\n# Tests\nspring.profiles=test\n{}", acks("all"), acks("0"));
+    let cases: [Files<'_>; 4] = [
+        &[("application.yml", &with_later), ("kafka.yml", &acks("all"))],
+        &[("application.yml", importing), ("kafka.yml", &acks("all")), ("kafka-prod.yml", &acks("1"))],
+        &[("application.yml", &acks("all")), ("config/application.yml", &acks("1"))],
+        &[("application.yml", &acks("1")), ("application.properties", &commented)],
+    ];
+    for files in cases {
+        assert_eq!(value(files, "acks").unwrap(), "1", "{files:?}");
+    }
+}
+
+#[test]
+fn consumer_gets_values_that_spring_boot_binds() {
+    for (line, key, expected) in [
+        ("consumer.enable-auto-commit: no", "enable.auto.commit", Some("false")),
+        ("consumer.properties.enable.auto.commit: on", "enable.auto.commit", Some("true")),
+        ("consumer.isolation-level: readCommitted", "isolation.level", Some("read_committed")),
+        ("properties.isolation.level: read_committed", "isolation.level", None),
+        ("consumer.max-poll-records: 5\n---\nspring.kafka.consumer.max-poll-records:", "max.poll.records", None),
+    ] {
+        let text = format!("spring.kafka.consumer.group-id: g\nspring.kafka.{line}");
+        assert_eq!(value(&[("application.yml", &text)], key).as_deref(), expected, "{line}");
+    }
+}
+
+#[test]
+fn document_for_platform_is_open_question() {
+    let text = "spring.config.activate.on-cloud-platform: kubernetes\nspring.kafka.producer.acks: all";
+    assert_eq!(gap_ids(&one("application.yml", text)), ["on-cloud-platform"]);
+}
