@@ -16,6 +16,8 @@ FIRST, _, LAST = os.environ.get("READER_SEEDS", "0-59").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 # A generator whose projects are mostly refused, or a reader that mostly asks, would prove nothing.
 COMPARED_SHARE_MIN = 0.6
+# The id of any other open question is the key that it is about.
+ABOUT_ALL_VALUES = {"encoding", "extends", "spring.profiles"}
 
 
 def read(gregor, project, *options):
@@ -33,7 +35,7 @@ def assert_equal_or_asked(results):
         if isinstance(found, str):
             differences.append(f"{project}: {found}")
             continue
-        places = [] if "encoding" in asked else [place for place in expected | found if place[1] not in asked]
+        places = [] if ABOUT_ALL_VALUES & set(asked) else [place for place in expected | found if place[1] not in asked]
         compared += len(places) == len(expected | found)
         for place in places:
             if found.get(place) != expected.get(place):

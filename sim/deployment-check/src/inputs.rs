@@ -9,11 +9,14 @@ pub(crate) use revision::Revision;
 use crate::{
     init::SCHEMA_FILE,
     model::Deployment,
-    readers::{self, FileRole, InputFile, ReadOptions, Reading},
+    readers::{self, EncodingMark, FileRole, InputFile, ReadOptions, Reading},
 };
 use analysis::batch::{BatchError, folder};
 use collections::SortedSet;
-use runtime::{disk::Disk, text::TextFile};
+use runtime::{
+    disk::Disk,
+    text::{ByteOrderMark, TextFile},
+};
 use std::{
     io::Read,
     mem::take,
@@ -86,9 +89,19 @@ pub(crate) fn read_paths(paths: &[(String, FileRole)], options: &ReadOptions) ->
     readers::read(&files, options, &open_file).map_err(|error| BatchError::Usage(error.to_string()))
 }
 
-/// Returns the text of a file to which an input refers.
-pub(crate) fn open_file(path: &str) -> Option<TextFile> {
-    TextFile::read(Path::new(path)).ok()
+impl InputFile {
+    pub(crate) fn new(path: String, TextFile { text, mark }: TextFile, role: FileRole) -> Self {
+        let mark = mark.map(|mark| match mark {
+            ByteOrderMark::Utf8 => EncodingMark::Utf8,
+            ByteOrderMark::Utf16 => EncodingMark::Utf16,
+        });
+        Self { path, text, role, mark }
+    }
+}
+
+/// Returns a file to which an input refers.
+pub(crate) fn open_file(path: &str) -> Option<InputFile> {
+    Some(InputFile::new(path.into(), TextFile::read(Path::new(path)).ok()?, FileRole::Found))
 }
 
 /// Returns the file at a path, or the files below it that may describe a deployment.

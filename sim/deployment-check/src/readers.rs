@@ -40,7 +40,6 @@ use collections::{SortedMap, SortedSet};
 use detection::Sources;
 use protocol::wording::counted;
 use refusal::Refusal;
-use runtime::text::{self, ByteOrderMark, TextFile};
 use scenario::ScenarioError;
 use std::{
     cell::RefCell,
@@ -61,13 +60,14 @@ pub(crate) struct InputFile {
     /// What the user has said about it.
     pub role: FileRole,
     /// The mark that preceded the text.
-    pub mark: Option<ByteOrderMark>,
+    pub mark: Option<EncodingMark>,
 }
 
-impl InputFile {
-    pub fn new(path: String, TextFile { text, mark }: TextFile, role: FileRole) -> Self {
-        Self { path, text, role, mark }
-    }
+/// The encoding that the first bytes of a file declare. Java's reader of properties knows neither mark.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EncodingMark {
+    Utf8,
+    Utf16,
 }
 
 /// How a file became an input.
@@ -115,7 +115,7 @@ pub(crate) struct Reading {
 /// What every reader may consult.
 struct Context<'a> {
     pub options: &'a ReadOptions,
-    open: &'a dyn Fn(&str) -> Option<TextFile>,
+    open: &'a dyn Fn(&str) -> Option<InputFile>,
     /// The user's variables that no reader has asked for so far.
     unused_variables: RefCell<SortedSet<String>>,
     /// The files to which others have referred, by their paths.
@@ -123,7 +123,7 @@ struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    fn new(options: &'a ReadOptions, open: &'a dyn Fn(&str) -> Option<TextFile>) -> Self {
+    fn new(options: &'a ReadOptions, open: &'a dyn Fn(&str) -> Option<InputFile>) -> Self {
         let unused_variables = RefCell::new(options.variables.keys().cloned().collect());
         Self { options, open, unused_variables, opened: RefCell::default() }
     }
@@ -144,8 +144,8 @@ impl<'a> Context<'a> {
     pub fn peek(&self, from: &str, reference: &str) -> Option<InputFile> {
         let joined = directory(from).join(reference.trim_start_matches("./"));
         let path = PathBuf::from_iter(joined.components()).display().to_string();
-        let contents = (self.open)(&path)?;
-        Some(InputFile::new(path, contents, FileRole::Found))
+        let file = (self.open)(&path)?;
+        Some(InputFile { path, role: FileRole::Found, ..file })
     }
 
     /// Returns whether another file has referred to this one. A path would not identify it, because of `..` and links.
@@ -227,7 +227,7 @@ impl Findings {
     }
 }
 
-/// Reads files of any supported formats as one deployment. `open` returns the text of a file that they refer to, such
+/// Reads files of any supported formats as one deployment. `open` returns a file that they refer to, such
 /// as Compose's `.env`.
 ///
 /// # Errors
@@ -236,7 +236,7 @@ impl Findings {
 pub(crate) fn read(
     files: &[InputFile],
     options: &ReadOptions,
-    open: &dyn Fn(&str) -> Option<TextFile>,
+    open: &dyn Fn(&str) -> Option<InputFile>,
 ) -> Result<Reading, ScenarioError> {
     let context = Context::new(options, open);
     let FoundSides { after: findings, before: earlier } = find(files, &context)?;
@@ -278,7 +278,7 @@ pub(crate) struct ClusterPlace {
 /// A file is invalid.
 pub(crate) fn clusters(
     files: &[InputFile],
-    open: &dyn Fn(&str) -> Option<TextFile>,
+    open: &dyn Fn(&str) -> Option<InputFile>,
 ) -> Result<Vec<ClusterPlace>, ScenarioError> {
     let found = find(files, &Context::new(&ReadOptions::default(), open))?.after.clusters;
     let place = |FoundCluster { name, origin, deployment }| {
@@ -439,7 +439,7 @@ fn merge(findings: Findings, files: &[InputFile], context: &Context<'_>) -> Resu
     keys::remove_unresolved(&mut deployment);
     keys::remove_secrets(&mut deployment);
     if let Some((key, setting)) = keys::find_undecoded(&mut deployment) {
-        return Err(setting.origin.error(format!("{key} {}", text::NOT_UTF_8)));
+        return Err(setting.origin.error(format!("{key} is not UTF-8: save the file as UTF-8")));
     }
     remove_repetitions(&mut deployment);
     Ok(Reading { deployment, before: None, skipped, unknown_profile: None })

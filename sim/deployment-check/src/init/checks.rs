@@ -27,7 +27,7 @@ impl ProjectChecks {
         }
     }
 
-    fn of_files(root: &str, files: &[InputFile], open: &dyn Fn(&str) -> Option<runtime::text::TextFile>) -> Self {
+    fn of_files(root: &str, files: &[InputFile], open: &dyn Fn(&str) -> Option<InputFile>) -> Self {
         let project = Project { root: Path::new(root).strip_prefix(".").unwrap_or(Path::new(root)), files, open };
         let mut checks = Self::default();
         let Err(obstacle) = project.try_check(project.root, None) else {
@@ -62,7 +62,7 @@ impl ProjectChecks {
 struct Project<'a> {
     root: &'a Path,
     files: &'a [InputFile],
-    open: &'a dyn Fn(&str) -> Option<runtime::text::TextFile>,
+    open: &'a dyn Fn(&str) -> Option<InputFile>,
 }
 
 impl Project<'_> {

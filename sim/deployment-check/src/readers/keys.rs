@@ -152,7 +152,7 @@ pub(super) fn find_undecoded(deployment: &mut Deployment) -> Option<(String, Set
     let is_used =
         |key: &str| matters(key) || ["broker.rack", "group.id"].contains(&key) || INSTANCE_KEYS.contains(&key);
     let mut settings = all_settings(deployment).into_iter().flat_map(|settings| settings.clone());
-    settings.find(|(key, setting)| is_used(key) && !runtime::text::is_intact(&setting.value))
+    settings.find(|(key, setting)| is_used(key) && setting.value.contains(char::REPLACEMENT_CHARACTER))
 }
 
 /// Hides the values of credentials. An unknown key may be one, so it keeps only a boolean or an amount.

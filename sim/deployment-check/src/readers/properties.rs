@@ -1,7 +1,7 @@
 //! Pure. Reads the properties files of servers and clients, which it distinguishes by their keys.
 
 use super::{
-    Context, FileRole, Findings, FoundCluster, InputFile, file_name, keys,
+    Context, EncodingMark, FileRole, Findings, FoundCluster, InputFile, file_name, keys,
     nodes::{self, NodeSource},
     refusal::{self, Refusal},
     unread,
@@ -9,7 +9,6 @@ use super::{
 };
 use crate::model::{Client, ClientName, ClientRole, Declaration, Gap, Origin, PropertyOwner, Setting, Settings, kind};
 use metadata::config::file;
-use runtime::text::ByteOrderMark;
 use scenario::{
     ScenarioError,
     properties_file::{self, PropertyLine},
@@ -43,7 +42,7 @@ pub(super) fn misread_by_java(file: &InputFile) -> Option<Gap> {
         hides: Vec::new(),
     };
     let save = "save the file as UTF-8 without a byte order mark";
-    if file.mark == Some(ByteOrderMark::Utf16) {
+    if file.mark == Some(EncodingMark::Utf16) {
         return Some(gap(1, "the file is UTF-16, in which Java finds no property".into(), save));
     }
 

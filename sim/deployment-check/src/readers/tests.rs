@@ -22,9 +22,9 @@ const ZOOKEEPER: &str = include_str!("tests/zookeeper-long-session.properties");
 type Files<'a> = &'a [(&'a str, &'a str)];
 
 fn try_read(files: Files<'_>, role: FileRole, beside: Files<'_>, options: &ReadOptions) -> Result<Reading, String> {
-    let files = files.iter().map(|&(path, text)| InputFile::new(path.into(), TextFile::new(text.as_bytes()), role));
-    let open =
-        |wanted: &str| beside.iter().find(|(path, _)| *path == wanted).map(|(_, text)| TextFile::new(text.as_bytes()));
+    let file = |&(path, text): &(&str, &str)| InputFile::new(path.into(), TextFile::new(text.as_bytes()), role);
+    let files = files.iter().map(file);
+    let open = |wanted: &str| beside.iter().find(|(path, _)| *path == wanted).map(file);
     read(&Vec::from_iter(files), options, &open).map_err(|error| error.to_string())
 }
 

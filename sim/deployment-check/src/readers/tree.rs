@@ -32,6 +32,8 @@ pub(super) struct Tree {
     tag: Option<MergeTag>,
     /// Whether it is a scalar without quotes.
     is_plain: bool,
+    /// Whether it is a mapping that Compose keeps as a list, in which no tag can address a key.
+    is_kept_as_list: bool,
 }
 
 /// A tag with which a Compose file discards what earlier files have at a place.
@@ -287,7 +289,14 @@ impl Builder {
             Some("reset") => Some(MergeTag::Reset),
             _ => None,
         };
-        let mut tree = Tree { file: self.file.clone(), line, content: Content::Null, tag, is_plain: false };
+        let mut tree = Tree {
+            file: self.file.clone(),
+            line,
+            content: Content::Null,
+            tag,
+            is_plain: false,
+            is_kept_as_list: false,
+        };
         match event {
             Event::Scalar { value, style, .. } => {
                 tree.is_plain = matches!(style, ScalarStyle::Plain { .. });

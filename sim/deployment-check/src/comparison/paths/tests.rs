@@ -20,9 +20,7 @@ fn try_read(directory: &str, files: &Files<'_>) -> Option<Deployment> {
         mark: None,
     };
     let files = Vec::from_iter(files.iter().map(file));
-    let open = |path: &str| {
-        files.iter().find(|file| file.path == path).map(|file| runtime::text::TextFile::new(file.text.as_bytes()))
-    };
+    let open = |path: &str| files.iter().find(|file| file.path == path).cloned();
     Some(read(&files, &ReadOptions::default(), &open).ok()?.deployment)
 }
 

@@ -35,6 +35,8 @@ pub(super) struct Project<'a> {
     homes: SortedMap<String, String>,
     /// The variables of the file `.env`.
     defaults: Settings,
+    /// The services that have `extends` in a file so far.
+    extending: SortedSet<String>,
     references: usize,
 }
 
@@ -44,6 +46,18 @@ pub(in crate::readers) fn services(document: &Tree) -> Option<&Tree> {
     let is_first_version = document.entries().all(|(_, value)| is_service(value))
         && document.entries().any(|(_, value)| value.get("environment").is_some());
     document.get("services").or(is_first_version.then_some(document))
+}
+
+/// Compose then drops the values that both files agree on, so that an overridden one can return.
+fn extended_twice(name: &str, service: &Tree, extends: &Tree) -> Option<Gap> {
+    service.get("environment")?.entries().any(|(variable, _)| variable.starts_with("KAFKA_")).then(|| Gap {
+        id: "extends".into(),
+        value: name.into(),
+        origin: extends.origin(),
+        cause: format!("{name} has extends in two files, which leaves the order of its variables open"),
+        remedy: "remove one, or give the output of `docker compose config`".into(),
+        hides: Vec::new(),
+    })
 }
 
 impl<'a> Project<'a> {
@@ -58,6 +72,7 @@ impl<'a> Project<'a> {
             path: path.into(),
             homes: SortedMap::new(),
             defaults: Settings::new(),
+            extending: SortedSet::new(),
             references: 0,
         };
         project.add_defaults(context.open(path, ".env").as_slice());
@@ -171,7 +186,12 @@ impl<'a> Project<'a> {
         let mut own = document.without_tags();
         if let Some(mut services) = own.get("services").cloned() {
             for name in Vec::from_iter(services.entries().map(|(name, _)| name.clone())) {
-                services.set(&name, self.extended(&name, &document)?);
+                let service = self.extended(&name, &document)?;
+                let extends = services.get(&name).and_then(|written| written.get("extends"));
+                if let Some(extends) = extends.filter(|_| !self.extending.insert(name.clone())) {
+                    self.gaps.extend(service.as_ref().and_then(|service| extended_twice(&name, service, extends)));
+                }
+                services.set(&name, service);
             }
             own.set("services", Some(services));
         }

@@ -158,6 +158,7 @@ impl<'a> SpringApplication<'a> {
     pub fn environment(&mut self, selected: &[String]) -> Result<Environment<'a>, ScenarioError> {
         let documents = self.documents(selected)?;
         let mut gaps = self.resources.gaps.clone();
+        gaps.extend(self.resources.files.values().flatten().filter_map(|document| circular_choice(document)));
         for (path, document) in &documents {
             gaps.extend(self.resources.missing_imports(path, document));
             gaps.extend(platform_gap(document));
@@ -165,6 +166,21 @@ impl<'a> SpringApplication<'a> {
         let properties = documents.iter().rev().flat_map(|(_, document)| document.properties.clone()).collect();
         Ok(Environment { properties, gaps, context: self.context })
     }
+}
+
+/// Spring Boot refuses such a document, or takes its choice although it does not apply.
+fn circular_choice(document: &Document) -> Option<Gap> {
+    document.get("spring.config.activate.on-profile")?;
+    let chooses = |key: &str| key == ACTIVE || key == DEFAULT || key.starts_with("spring.profiles.group.");
+    let (_, property) = document.properties.iter().find(|(key, _)| chooses(key))?;
+    Some(Gap {
+        id: "spring.profiles".into(),
+        value: String::new(),
+        origin: property.setting.origin.clone(),
+        cause: format!("{} is in a document that itself depends on a profile", property.key),
+        remedy: "move it to a document without on-profile, and put no comment next to a line #---".into(),
+        hides: Vec::new(),
+    })
 }
 
 /// No file says whether the application runs on the platform that a document is for.

@@ -149,7 +149,9 @@ fn apply_configuration(
             format!("the cluster uses revision {revision} of {}, which is not the latest", configuration.address);
         deployment.gaps.push(unknown_configuration(cluster, "revision", cause));
     }
-    for (key, setting) in properties::parse(&text.origin.file, &text.value)? {
+    // Unlike Kafka, MSK refuses a line that it does not know, so a heading counts.
+    let lines = metadata::config::file::parse_lines(&text.value).map_err(|message| text.origin.error(message))?;
+    for (key, setting) in properties::to_settings(&text.origin.file, lines) {
         deployment.config.insert(key, Setting::stated(setting.value, text.origin.clone()));
     }
     Ok(())

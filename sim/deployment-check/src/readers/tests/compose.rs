@@ -20,6 +20,12 @@ fn files_are_merged_as_compose_merges_them() {
     let listed = (".env", "COMPOSE_FILE=compose.yaml:more/prod.yaml\nKAFKA_NUM_PARTITIONS=6");
     assert_eq!(partitions(&[listed, ("more/prod.yaml", with_b)]).unwrap(), "6");
     assert_eq!(partitions(&[("compose.override.yaml", "services: { k: { env_file: !reset [] } }")]), None);
+    let reset = ("compose.override.yaml", "services: { k: { environment: { KAFKA_NUM_PARTITIONS: !reset null } } }");
+    for (environment, left) in [("{ KAFKA_NUM_PARTITIONS: 8 }", "3"), ("[KAFKA_NUM_PARTITIONS=8]", "8")] {
+        let main = main.replace("env_file", &format!("environment: {environment}, env_file"));
+        let files = [("compose.yaml", main.as_str()), reset, ("a.env", "KAFKA_NUM_PARTITIONS=3")];
+        assert_eq!(directory(&files).config["num.partitions"].value, left);
+    }
     assert_eq!(partitions(&[("a.env", "KAFKA_NUM_PARTITIONS=4\nA='b\nKAFKA_NUM_PARTITIONS=5\n'")]).unwrap(), "4");
 }
 

@@ -21,7 +21,14 @@ impl Tree {
     }
 
     fn with_content(&self, content: Content) -> Self {
-        Self { file: self.file.clone(), line: self.line, content, tag: self.tag, is_plain: false }
+        Self {
+            file: self.file.clone(),
+            line: self.line,
+            content,
+            tag: self.tag,
+            is_plain: false,
+            is_kept_as_list: false,
+        }
     }
 
     /// Sets a key of a mapping, or removes it.
@@ -41,13 +48,13 @@ impl Tree {
             Some((name, value)) => Some((name.to_owned(), item.with_text(value.into()))),
             None => Some((item.text()?.to_owned(), item.with_content(Content::Null))),
         };
-        self.with_entries(items.iter().filter_map(entry).collect())
+        Self { is_kept_as_list: true, ..self.with_entries(items.iter().filter_map(entry).collect()) }
     }
 
     /// Removes the values at whose places `later` has `!override` or `!reset`.
     pub fn discard_replaced_by(&mut self, later: &Self) {
         let Content::Map(entries) = &mut self.content else { return };
-        for (key, value) in later.entries() {
+        for (key, value) in later.entries().filter(|_| !self.is_kept_as_list) {
             if value.tag.is_some() {
                 entries.remove(key);
             } else if let Some(own) = entries.get_mut(key) {
@@ -69,7 +76,7 @@ impl Tree {
             }
             scalar => scalar.clone(),
         };
-        Self { tag: None, ..self.with_content(content) }
+        Self { tag: None, is_kept_as_list: self.is_kept_as_list, ..self.with_content(content) }
     }
 
     /// Lays the entries of a later mapping over those of this one.
@@ -90,7 +97,7 @@ impl Tree {
             (Content::Map(_), Content::Map(_) | Content::List(_)) | (Content::List(_), Content::Map(_)) => {
                 let mut mapping = self.as_mapping();
                 mapping.merge(&later.as_mapping());
-                mapping
+                Self { is_kept_as_list: key == "environment", ..mapping }
             }
             _ if PATH_KEYS.contains(&key) => self.with_content(Content::List([self.items(), later.items()].concat())),
             (Content::List(_), _) | (_, Content::List(_)) => self.with_items_of(later),
