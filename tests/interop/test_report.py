@@ -2,6 +2,8 @@
 
 import shutil
 import subprocess
+import tomllib
+from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect, sync_playwright
@@ -9,6 +11,7 @@ from playwright.sync_api import expect, sync_playwright
 from processes import run
 
 pytestmark = pytest.mark.report
+SCENARIOS = Path(__file__).resolve().parents[2] / "scenarios"
 SCENARIO = """
 title = "A member is away from 2 s to 7 s"
 duration = "15s"
@@ -27,6 +30,14 @@ topic = [{ name = "orders", min_insync_replicas = 2 }]
 workload = [{ kind = "produce", topic = "orders", rate_per_s = 5 }]
 timeline = [{ at = "1s", fault = "isolate", node = "leader of orders-0", duration = "5s" }]
 assert = [{ always = "isr(orders) >= 3" }, { eventually = "isr(orders) >= 3" }]
+"""
+FAILOVER = """
+title = "A leader loses power, and another one takes the writes"
+duration = "15s"
+topic = [{ name = "orders", partitions = 1 }]
+workload = [{ kind = "produce", topic = "orders" }]
+timeline = [{ at = "1s", fault = "power-loss", node = "leader of orders-0", duration = "14s" }]
+expect.write_outage = "1s"
 """
 TRANSACTIONS = """
 title = "A broker loses power under transactions and a share group"
@@ -100,6 +111,61 @@ def test_click_and_address_show_the_state_at_their_time(page):
 
     page.evaluate("location.hash = 'at=6.5'")
     expect(state.get_by_role("row").filter(has_text="consumer 2")).to_contain_text("orders-0,1,2,3")
+
+
+def test_each_chart_shows_the_state_by_click_and_by_key_and_keeps_its_place(page):
+    state = page.get_by_role("region", name="State")
+    for name in "records", "owners", "latency", "lag", "timeline":
+        canvas = page.locator(f"#{name} canvas")
+        canvas.evaluate("canvas => canvas.scrollIntoView()")
+        top = canvas.bounding_box()["y"]
+        page.mouse.click(700, top + 30)
+        expect(state).to_be_in_viewport()
+        expect(page.locator(f"#{name} .cursor")).to_be_visible()
+        clicked = float(page.url.split("#at=")[1])
+        page.keyboard.press("Shift+ArrowRight")
+        assert float(page.url.split("#at=")[1]) > clicked and canvas.bounding_box()["y"] == top, name
+        page.keyboard.press("Escape")
+        expect(state).to_be_hidden()
+
+
+def test_line_of_the_log_stays_where_it_is_clicked(page):
+    log = page.get_by_role("region", name="Events")
+    log.evaluate("log => log.scrollIntoView()")
+    row = log.locator("tr").nth(3)
+    row.scroll_into_view_if_needed()
+    before = row.inner_text(), row.bounding_box()
+    row.click()
+    assert (log.locator(".selected").inner_text(), log.locator(".selected").bounding_box()) == before
+
+    page.keyboard.press("ArrowDown")
+    assert log.locator(".selected").inner_text() == log.locator("tr").nth(4).inner_text()
+    assert float(page.url.split("#at=")[1]) == pytest.approx(float(log.locator(".selected td").first.inner_text()), abs=0.001)
+
+
+@pytest.mark.parametrize("name", ["at-least-once", "slow-revocation", "rebalance-storm"])
+def test_tile_and_chart_count_the_same_rebalances(page, gregor, tmp_path, name):
+    run(gregor, "sim", "replay", SCENARIOS / f"groups/{name}.toml", "--out", name, cwd=tmp_path)
+    page.goto((tmp_path / name / "report.html").as_uri())
+    count = page.locator(".outcome").filter(has_text="Rebalances").locator("b").inner_text()
+    numbers = [number for number in page.locator(".rebalances td:first-child").all_inner_texts() if number != "–"]
+    assert numbers[-1].split("–")[-1] == count
+    expect(page.locator("#owners .toolbar")).to_contain_text(f": {count} rebalances")
+    expect(page.locator(".outcome").filter(has_text="latency")).to_contain_text(["99th percentile"] * 2)
+
+
+@pytest.mark.parametrize("scenario", [FAILOVER], ids=["failover"])
+def test_mark_is_on_the_lane_of_whoever_acted(page, gregor, tmp_path):
+    marked, killed, text = page.evaluate("[focus.node, recording.faults[0].nodes[0], focus.text]")
+    assert text.startswith("writes resume") and marked in {1, 2, 3} - {killed}
+
+    # This mutant answers a request wrongly, which is no event.
+    version = page.evaluate("run.code_version")
+    pinned = tomllib.loads((SCENARIOS / "regressions/redirect-outside-isr.toml").read_text())
+    token = f"regressions/redirect-outside-isr:{pinned['seeds'][0]}+{pinned['pins'][0]}@{version}"
+    subprocess.run([gregor, "sim", "replay", token, "--out", "bug"], cwd=tmp_path, capture_output=True, check=False)
+    page.goto((tmp_path / "bug/report.html").as_uri())
+    expect(page.locator("#headline")).to_contain_text(f"for broker {page.evaluate('focus.node')}'s response about orders-")
 
 
 @pytest.mark.parametrize("scenario", [SCENARIO, ELECTION, TRANSACTIONS], ids=["group", "election", "transactions"])

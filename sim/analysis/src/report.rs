@@ -217,6 +217,7 @@ fn outcomes(scenario: &Scenario, outcome: &RunOutcome) -> Vec<Value> {
             "name": name,
             "scope": scope.map(Scope::to_string),
             "value": value.map(|value| name.format(value)),
+            "is_percentile": name.is_latency(),
             "is_zero": (!name.is_time() || name.is_about_owners()) && value == Some(0),
             "expected": expected.map(|bounds| bounds.describe(name)),
             "is_exact": !name.is_time() && expected.is_some_and(|bounds| bounds.min == bounds.max),
@@ -287,7 +288,7 @@ mod tests {
         let data = data(&RunSummary::default(), &scenario(), &outcome);
         let lost = json!({
             "name": "lost", "scope": null, "value": "271", "is_zero": false, "expected": "0", "is_exact": true,
-            "missed": true,
+            "missed": true, "is_percentile": false,
         });
         assert_eq!(data["outcomes"][1], lost);
         assert_eq!(data["topics"]["orders"][0], "acks=1");

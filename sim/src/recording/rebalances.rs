@@ -9,6 +9,8 @@ use groups::decision::{Decision, GroupDecision, GroupMember};
 pub struct RecordedRebalance {
     /// When it first started.
     pub from: SimTime,
+    /// The generation or group epoch to which that start led.
+    pub epoch: i32,
     /// When it ended, if a coordinator has reported that.
     pub to: Option<SimTime>,
     /// Why it started, and why it started again each time.
@@ -28,9 +30,10 @@ impl RecordedRebalances {
         let open = all.last_mut().filter(|last| last.to.is_none());
         match (&decision.what, open) {
             (Decision::RebalanceStarted { reason, .. }, Some(open)) => open.reasons.push(reason.text(&name)),
-            (Decision::RebalanceStarted { reason, .. }, None) => {
+            (Decision::RebalanceStarted { reason, epoch }, None) => {
                 all.push(RecordedRebalance {
                     from: at,
+                    epoch: *epoch,
                     to: None,
                     reasons: vec![reason.text(&name)],
                     waited_until: None,

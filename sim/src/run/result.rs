@@ -11,7 +11,7 @@ use crate::{
     },
 };
 use collections::SortedMap;
-use history::outcomes::{DelaySeries, Fates, OutcomeName, Outcomes, OwnerPeriods, Scope};
+use history::outcomes::{CompletedRebalance, DelaySeries, Fates, OutcomeName, Outcomes, OwnerPeriods, Scope};
 use scenario::{
     FailureKind, MissedExpectation, RunFailure, Scenario,
     advice::LeaderCrash,
@@ -127,6 +127,8 @@ pub struct RecordTimes {
     pub delays: DelaySeries,
     /// Who owned which partition of each group, with times as in `delays`.
     pub owners: SortedMap<String, OwnerPeriods>,
+    /// The rebalances that count as an outcome in each group, with times as in `delays`.
+    pub rebalances: SortedMap<String, Vec<CompletedRebalance>>,
     /// When the longest read outage ended.
     pub read_outage_end: Option<f64>,
 }

@@ -228,6 +228,7 @@ impl Runner {
                 affected: measured.affected.iter().map(times_of).collect(),
                 delays: measured.delays.clone(),
                 owners: measured.owners.clone(),
+                rebalances: measured.rebalances.clone(),
                 read_outage_end: measured.read_outage.as_ref().map(|outage| since_start(outage.to)),
             },
             ..judged

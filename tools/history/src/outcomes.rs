@@ -27,6 +27,7 @@ pub use outages::{Outage, WaitingClient};
 pub use ownership::{JoiningMember, OwnerPeriod, OwnerPeriods, OwnerState, PartitionOwner};
 pub use reads::{AbandonedTopic, Processing, Repetition};
 pub use rebalance_times::RebalanceSpan;
+pub use rebalances::CompletedRebalance;
 pub use scope::Scope;
 
 use serde::{Deserialize, Serialize};

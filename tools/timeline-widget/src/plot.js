@@ -118,7 +118,10 @@ class Plot {
     this.hints = [];
     const tooltip = element("div", "tooltip");
     tooltip.hidden = true;
-    parent.append(this.canvas, tooltip);
+    this.selected = null;
+    this.cursor = Object.assign(element("div", "cursor"), { hidden: true });
+    parent.classList.add("plot");
+    parent.append(this.canvas, this.cursor, tooltip);
     this.canvas.addEventListener("pointermove", (event) => {
       const hint = event.buttons ? null : this.hintAt(event.offsetX, event.offsetY);
       tooltip.hidden = !hint;
@@ -147,6 +150,33 @@ class Plot {
     Object.assign(this.canvas, { width: this.width * devicePixelRatio, height: height * devicePixelRatio });
     Object.assign(this.canvas.style, { width: this.width + "px", height: height + "px" });
     this.context.scale(devicePixelRatio, devicePixelRatio);
+    this.mark(this.selected);
+  }
+
+  // Shows a line at the selected time, or none for null.
+  mark(at) {
+    this.selected = at;
+    this.cursor.hidden = at === null || at < this.view.from || at > this.view.to;
+    if (!this.cursor.hidden) this.cursor.style.left = `${this.x(at)}px`;
+  }
+
+  // Calls `select` with a time when the user moves the selected one with the keyboard. Shift makes a step longer.
+  selectByKeys(select) {
+    Object.assign(this.canvas, { tabIndex: 0, ariaKeyShortcuts: "ArrowLeft ArrowRight Home End Enter" });
+    this.canvas.addEventListener("keydown", (event) => {
+      const { from, to } = this.view;
+      const at = clamp(this.selected ?? (from + to) / 2, from, to);
+      const step = (to - from) / (event.shiftKey ? 10 : 100);
+      const target = { ArrowLeft: at - step, ArrowRight: at + step, Home: from, End: to, Enter: at }[event.key];
+      if (target === undefined || event.altKey || event.ctrlKey || event.metaKey) return;
+      event.preventDefault();
+      select(target);
+    });
+  }
+
+  // Returns the time under the pointer, or the nearest one in the view.
+  timeOf({ offsetX }) {
+    return this.timeAt(clamp(offsetX, this.left, this.right));
   }
 
   x(at) {

@@ -18,6 +18,8 @@ class Timeline {
     parent.append(this.toolbar(), element("div", "lanes", chart, this.log));
     this.plot = new Plot(chart, () => this.draw());
     this.listen(this.plot.canvas);
+    this.plot.selectByKeys((at) => this.select(at));
+    this.log.addEventListener("keydown", (event) => this.stepThroughLog(event));
     this.showFocus();
   }
 
@@ -112,17 +114,44 @@ class Timeline {
   showFocus() {
     const { from, at } = this.focus ?? { from: Math.min(0, this.recording.end), at: this.recording.end };
     const span = Math.max(at - from, SECOND);
-    this.selected = null;
+    this.deselect();
     this.show(at - span * 1.06, at + span * (this.focus ? 0.3 : 0));
     this.renderLog();
   }
 
-  select(at) {
+  // If the time is that of a `row` of the log, the log stays as it is. Otherwise it lists the entries around the time.
+  select(at, row) {
     const { from, to } = this.view;
     this.selected = at;
     if (at < from || at > to) this.show(at - (to - from) / 2, at + (to - from) / 2);
     else this.draw();
-    this.renderLog();
+    if (row) this.highlight(row);
+    else this.renderLog();
+  }
+
+  deselect() {
+    this.selected = null;
+    this.plot.mark(null);
+    this.highlight(null);
+  }
+
+  highlight(row) {
+    this.log.querySelector(".selected")?.classList.remove("selected");
+    row?.classList.add("selected");
+  }
+
+  // The arrow keys select the previous or the next line, starting with the first one in view.
+  stepThroughLog(event) {
+    const step = { ArrowUp: -1, ArrowDown: 1, Enter: 0 }[event.key];
+    if (step === undefined) return;
+    event.preventDefault();
+    const { log } = this;
+    const rows = [...log.querySelectorAll("tr")].filter((row) => row.onclick);
+    const current = rows.findIndex((row) => row.matches(".selected"));
+    const row = current < 0 ? rows.find((row) => row.offsetTop >= log.scrollTop) : rows[current + step];
+    if (!row) return;
+    row.click();
+    log.scrollTop = clamp(log.scrollTop, row.offsetTop + row.offsetHeight - log.clientHeight, row.offsetTop);
   }
 
   // ---- Lanes ----
@@ -312,7 +341,7 @@ class Timeline {
     const { plot, focus, view } = this;
     const isVisible = (at) => at !== null && at >= view.from && at <= view.to;
     const mark = (at, colour, style) => plot.line([[plot.x(at), 24], [plot.x(at), bottom]], colour, style);
-    if (isVisible(this.selected)) mark(this.selected, plot.colours.acknowledged);
+    plot.mark(this.selected);
     if (focus && isVisible(focus.at)) {
       const colour = plot.colours[focus.isBad ? "bad" : "text"];
       mark(focus.at, colour, { width: 2 });
@@ -391,7 +420,7 @@ class Timeline {
       const shown = partition && !this.partition ? (fullText ?? `${partition}: ${text}`) : text;
       const cells = [Plot.formatTime(at, 3).replace(/ s$/, ""), subject, shown];
       const row = element("tr", kind, ...cells.map((cell) => element("td", "", cell)));
-      row.onclick = () => this.select(at);
+      row.onclick = () => this.select(at, row);
       return row;
     });
     const current = rows[Math.min(middle - first, rows.length - 1)];

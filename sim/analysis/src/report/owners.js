@@ -27,10 +27,17 @@ class GroupHistory {
     }
 
     // The group forms before the timeline, and its members leave after the end.
-    const during = rebalances.filter(({ from, to }) => (to ?? Infinity) > 0 && from < this.end);
-    this.rebalances = during.map((rebalance, index) => ({
+    const isDuring = ({ from, to, completed }) => completed || ((to ?? Infinity) > 0 && from < this.end);
+    // They have the numbers that they add to the outcome `rebalances`.
+    this.count = 0;
+    const numberOf = ({ completed }) => {
+      const first = this.count + 1;
+      this.count += completed;
+      return completed > 1 ? `${first}–${this.count}` : completed ? String(first) : "–";
+    };
+    this.rebalances = rebalances.filter(isDuring).map((rebalance) => ({
       ...rebalance,
-      number: index + 1,
+      number: numberOf(rebalance),
       took: rebalance.to === null ? "no end" : GroupHistory.length(rebalance.to - rebalance.from),
       to: rebalance.to ?? this.end,
     }));
@@ -68,8 +75,9 @@ class OwnersChart {
   static LEGEND_MAX = 16;
 
   // It starts with the time axis and the faults of the chart of the records, and with the most eventful group.
-  constructor(parent, { view, faults }, groups) {
+  constructor(parent, { view, faults }, groups, selectTime) {
     parent.parentElement.hidden = false;
+    this.selectTime = selectTime;
     Object.assign(this, { faults, wholeView: view, view, groups: groups.map((group) => new GroupHistory(group)) });
     this.toolbar = element("div", "toolbar");
     this.list = element("div", "rebalances");
@@ -82,7 +90,7 @@ class OwnersChart {
 
   show(group) {
     Object.assign(this, { group, rows: group.rows });
-    const counts = `${group.rows.length} partitions and ${group.rebalances.length} rebalances`;
+    const counts = `${group.rows.length} partitions and ${group.count} rebalances`;
     this.plot.canvas.ariaLabel = `The owners of group ${group.name}: ${counts}`;
     this.renderToolbar();
     this.renderList();
@@ -103,7 +111,7 @@ class OwnersChart {
       const created = element("select", "", ...texts.map((text) => new Option(text)));
       return Object.assign(created, { ariaLabel, selectedIndex, onchange: () => choose(created.selectedIndex) });
     };
-    const names = groups.map(({ name }) => `Group ${name}`);
+    const names = groups.map(({ name, count }) => `Group ${name}: ${count} rebalance${count === 1 ? "" : "s"}`);
     const ofGroup = select("Group", names, groups.indexOf(group), (index) => this.show(groups[index]));
     const topics = [...new Set(group.rows.map((row) => row.topic))];
     const ofTopic = select("Topic", ["All topics", ...topics], 0, (index) => {
@@ -134,16 +142,26 @@ class OwnersChart {
     const cells = (tag, texts) => texts.map((text) => element(tag, "", text));
     const row = (rebalance) => {
       const { number, from, to, took } = rebalance;
-      const texts = [String(number), formatSeconds(from), took, GroupHistory.describeRebalance(rebalance)];
+      const texts = [number, formatSeconds(from), took, GroupHistory.describeRebalance(rebalance)];
       const margin = Math.max(to - from, SECOND);
-      const onclick = () => this.zoom({ from: from - margin, to: to + margin });
-      return Object.assign(element("tr", "", ...cells("td", texts)), { onclick });
+      const onclick = () => {
+        this.zoom({ from: from - margin, to: to + margin });
+        this.selectTime(from);
+      };
+      const onkeydown = ({ key }) => key === "Enter" && onclick();
+      return Object.assign(element("tr", "", ...cells("td", texts)), { onclick, onkeydown, tabIndex: 0 });
     };
     const heading = element("tr", "", ...cells("th", ["REBALANCE", "STARTED", "TOOK", "REASON"]));
     this.list.replaceChildren(...(rebalances.length ? [element("table", "", heading, ...rebalances.map(row))] : []));
+    if (rebalances.some(({ completed }) => completed !== 1)) {
+      const note =
+        "A rebalance counts each time that members of the running group get the assignments of a new generation. " +
+        "One with a dash gave them none, and one with a range gave them several.";
+      this.list.prepend(element("p", "muted", note));
+    }
   }
 
-  // A drag selects the times to zoom to.
+  // A drag selects the times to zoom to, and a click the time of the state.
   listen(canvas) {
     const { plot } = this;
     const xOf = (event) => clamp(event.offsetX, plot.left, plot.right);
@@ -164,6 +182,7 @@ class OwnersChart {
       start = null;
       const view = { from: plot.timeAt(left), to: plot.timeAt(right) };
       this.zoom(right - left > 4 && view.to - view.from > 100 ? view : this.view);
+      if (right - left <= 4) this.selectTime(view.from);
     });
     canvas.addEventListener("pointercancel", () => {
       start = null;
@@ -246,13 +265,13 @@ class OwnersChart {
   drawReason({ period, span, text, room }, top) {
     const { plot } = this;
     const { number, from, took } = period;
-    const shown = plot.fit(text, room) || plot.fit(String(number), room);
+    const shown = plot.fit(text, room) || plot.fit(number, room);
     const area = { left: span.left, width: Math.max(span.width, plot.measure(shown) + 8) };
     plot.box(area, top, 20, plot.colours.card);
     plot.box(span, top, 20, plot.colours.text, 0.2);
     plot.box({ left: span.left, width: 1 }, top, 20, plot.colours.muted);
     plot.label(shown, span.left + 5, top + 10);
-    plot.hint(area, top, 20, from, `rebalance ${number} (${took}). ${GroupHistory.describeRebalance(period)}`);
+    plot.hint(area, top, 20, from, `rebalance ${period.completed ? number : "that does not count"} (${took}). ${GroupHistory.describeRebalance(period)}`);
   }
 
   drawRow({ name, periods }, top, rowHeight, colours) {

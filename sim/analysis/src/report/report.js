@@ -32,7 +32,8 @@ function focusOfFailure({ at, guarantee }) {
     event,
     at,
     from: Math.max(fault?.from ?? at - 2 * SECOND, at - 30 * SECOND),
-    node: event?.node,
+    // A request that a broker has answered wrongly is no event.
+    node: event?.node ?? run.subject.node ?? undefined,
     partition: named ?? event?.partition ?? undefined,
     text: event ? `${recording.nameOf(event.node)} ${event.text}` : `the ${failedAssertion ? "assertion" : "run"} fails`,
     isBad: true,
@@ -49,7 +50,9 @@ function focusOfFinding(finding) {
   const where = partition && !text.includes(partition) ? ` (${partition})` : "";
   const known = recording.partitions.includes(partition) ? partition : undefined;
   const isBad = isMissed(finding) || outcome === "lost";
-  return { partition: known, node, from, at, text: text + where, isBad, event: resumes ? undefined : event };
+  // An outage names the leader with which it began, but the one at its end serves the client again.
+  const actor = resumes ? recording.statesOf(partition).findLast((state) => state.from <= at)?.leader : node;
+  return { partition: known, node: actor, from, at, text: text + where, isBad, event: resumes ? undefined : event };
 }
 
 const focus = run.subject ? focusOfFailure(run.failure) : headFindings.map(focusOfFinding)[0];
@@ -131,6 +134,7 @@ function renderOutcomes() {
     const mark = { missed: "✗ ", met: "✓ ", "": "" }[state];
     const note = expected ? mark + (is_exact ? `expected ${expected}` : expected) : "no limit";
     const parts = [element("span", "", capitalized(label(outcome))), element("b", "", value ?? "–")];
+    if (outcome.is_percentile) parts.push(element("span", "", "99th percentile"));
     const classes = `outcome ${state} ${is_zero && !missed ? "zero" : ""}`;
     byId("outcomes").append(element("div", classes, ...parts, element("small", "", note)));
   }
@@ -184,10 +188,15 @@ renderOutcomes();
 renderLegend();
 renderDetails();
 const chart = new RecordsChart(byId("records"), recording, run.records, run.affected, focus);
-if (run.assertions.length) new AssertionsChart(byId("assertions"), chart, run.assertions);
-if (run.groups.length) new OwnersChart(byId("owners"), chart, run.groups);
+const charts = [chart];
+if (run.assertions.length) charts.push(new AssertionsChart(byId("assertions"), chart, run.assertions));
 const { writes, reads, lag } = run.delays;
 const latencies = [["end to end", "consumed", reads], ["write", "acknowledged", writes]];
-if (writes.length) new LatencyChart(byId("latency"), chart, latencies);
-if (lag.length) new LagChart(byId("lag"), chart, [["lag", "consumed", lag]]);
-new TimelineWithState(byId("timeline"), recording, focus, new StatePanel(byId("state"), recording.state));
+if (writes.length) charts.push(new LatencyChart(byId("latency"), chart, latencies));
+if (lag.length) charts.push(new LagChart(byId("lag"), chart, [["lag", "consumed", lag]]));
+const selectTime = (at) => lanes.select(at);
+for (const { plot } of charts) plot.canvas.addEventListener("click", (event) => selectTime(plot.timeOf(event)));
+// It tells a click from a drag by itself.
+if (run.groups.length) charts.push(new OwnersChart(byId("owners"), chart, run.groups, selectTime));
+const panel = new StatePanel(byId("state"), recording.state);
+const lanes = new TimelineWithState(byId("timeline"), recording, focus, panel, charts.map(({ plot }) => plot));

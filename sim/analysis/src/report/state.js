@@ -48,15 +48,20 @@ class StatePanel {
     const title = element("h2", "", `The state at ${formatSeconds(moment * 1000, 3)}`);
     const close = Object.assign(element("button", "", "Close"), { onclick: onClose });
     const tables = stateTables(this.tablesAt(moment, partition));
+    const { scrollTop } = this.parent;
     this.parent.replaceChildren(element("div", "heading", title, close), tables);
+    this.parent.scrollTop = scrollTop;
   }
 }
 
-// The lanes, with the state at the selected time below them. The address has that time in seconds, as in #at=12.5.
+// The lanes, which share their selected time with the other `plots` and the panel of the state. The address has that
+// time in seconds, as in #at=12.5.
 class TimelineWithState extends Timeline {
-  constructor(parent, recording, focus, panel) {
+  constructor(parent, recording, focus, panel, plots) {
     super(parent, recording, focus);
-    this.panel = panel;
+    Object.assign(this, { parent, panel, plots });
+    plots.forEach((plot) => plot.selectByKeys((at) => this.select(at)));
+    addEventListener("keydown", ({ key }) => key === "Escape" && this.deselect());
     addEventListener("hashchange", () => this.followAddress());
     this.followAddress();
   }
@@ -65,22 +70,32 @@ class TimelineWithState extends Timeline {
     const seconds = parseFloat(new URLSearchParams(location.hash.slice(1)).get("at"));
     if (Number.isNaN(seconds)) return;
     this.select(seconds * SECOND);
-    this.panel.parent.parentElement.scrollIntoView();
+    this.parent.parentElement.scrollIntoView();
   }
 
-  select(at) {
-    super.select(Math.round(clamp(at, this.recording.start, this.recording.end)));
+  select(at, row) {
+    super.select(Math.round(clamp(at, this.recording.start, this.recording.end)), row);
+    this.showState();
   }
 
+  deselect() {
+    super.deselect();
+    this.showState();
+  }
+
+  // Another partition has other tables.
   renderLog() {
     super.renderLog();
+    if (this.partition !== this.shownPartition) this.showState();
+  }
+
+  showState() {
+    // The constructor of the lanes gets here first.
     if (!this.panel) return;
+    this.shownPartition = this.partition;
     const address = this.selected === null ? location.href.split("#")[0] : `#at=${this.selected / SECOND}`;
     history.replaceState(null, "", address);
-    this.panel.show(this.selected, this.partition, () => {
-      this.selected = null;
-      this.draw();
-      this.renderLog();
-    });
+    this.plots.forEach((plot) => plot.mark(this.selected));
+    this.panel.show(this.selected, this.partition, () => this.deselect());
   }
 }

@@ -1,8 +1,8 @@
 //! Pure. Measures the outcomes of a run from its client history. All times are in nanoseconds.
 
 use super::{
-    AbandonedTopic, DelaySeries, Fate, Fates, FinalLog, JoiningMember, Outage, OutcomeName, Outcomes, RebalanceSpan,
-    Repetition, Scope, Tally, WaitingClient, delays, key_order,
+    AbandonedTopic, CompletedRebalance, DelaySeries, Fate, Fates, FinalLog, JoiningMember, Outage, OutcomeName,
+    Outcomes, RebalanceSpan, Repetition, Scope, Tally, WaitingClient, delays, key_order,
     log::FinalPartition,
     outages::WriteWaits,
     ownership::{self, OwnerPeriods, ProducedPartitions},
@@ -90,6 +90,8 @@ pub struct Measurements {
     pub delays: DelaySeries,
     /// Who owned which partition when, for each group whose members have reported assignments.
     pub owners: SortedMap<String, OwnerPeriods>,
+    /// The rebalances that each of those groups has completed.
+    pub rebalances: SortedMap<String, Vec<CompletedRebalance>>,
     /// The topics that a group has stopped reading. No outcome of its readers has the records after that.
     pub abandoned: SortedSet<AbandonedTopic>,
     /// The members that still waited for their partitions when the run ended.
@@ -353,7 +355,7 @@ impl OutcomeMeter {
     fn observe_member(&mut self, at: u64, MemberEvent { member, action }: &MemberEvent) {
         self.readers.ids.entry(member.reader).or_insert_with(|| Application::Group(member.group.clone()));
         let Some(reads) = self.readers.of(member.reader) else { return };
-        reads.rebalances.observe(action, self.began_at.is_some_and(|began_at| began_at <= at));
+        reads.rebalances.observe(at, action, self.began_at.is_some_and(|began_at| began_at <= at));
         reads.ownership.observe(at, member, action);
         match action {
             MemberAction::Assigned { partitions, .. } => {
@@ -502,7 +504,7 @@ impl OutcomeMeter {
         delays.writes.sort_unstable();
         let outcomes = Outcomes {
             write_latency_ms: delays::p99_ms(&delays.writes),
-            rebalances: Some(readers.applications.values().map(|reads| reads.rebalances.count).sum()),
+            rebalances: Some(readers.applications.values().map(|reads| reads.rebalances.completed.len() as u64).sum()),
             acknowledged: Some(self.sends.count(Fate::Acknowledged)),
             failed: Some(self.sends.count(Fate::Failed) + self.sends.count(Fate::WithoutResult)),
             write_outage_ms: Some(Outage::millis(write_outage.as_ref())),
@@ -563,6 +565,7 @@ impl OutcomeMeter {
             if !periods.is_empty() {
                 groups.push((&reads.ownership, group));
                 all.owners.insert(group.clone(), periods);
+                all.rebalances.insert(group.clone(), reads.rebalances.completed.clone());
                 all.joining.extend(reads.ownership.joining(group, began_at));
             }
         }

@@ -6,10 +6,19 @@
 use crate::event::MemberAction;
 use collections::SortedSet;
 
+/// A rebalance that counts towards the outcome `rebalances`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CompletedRebalance {
+    /// When the first member got its assignment, in nanoseconds.
+    pub at: u64,
+    /// The generation or the member epoch of that assignment.
+    pub generation: i32,
+}
+
 /// The rebalances of one group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GroupRebalances {
-    pub count: u64,
+    pub completed: Vec<CompletedRebalance>,
     generation: Option<i32>,
     member_ids: SortedSet<String>,
     /// Whether its members have started to leave at the end of the run.
@@ -18,13 +27,15 @@ pub(super) struct GroupRebalances {
 
 impl GroupRebalances {
     /// Records an action of a member. Until the run `has_begun`, the group is still forming.
-    pub fn observe(&mut self, action: &MemberAction, has_begun: bool) {
+    pub fn observe(&mut self, at: u64, action: &MemberAction, has_begun: bool) {
         self.has_ended |= *action == MemberAction::StoppedPolling;
         let MemberAction::Assigned { id, generation: generation @ 0.., .. } = action else { return };
         let is_new_member = self.member_ids.insert(id.clone());
         // The generations of a group that was deleted start again.
         if self.generation.is_none_or(|known| *generation > known || (*generation < known && is_new_member)) {
-            self.count += u64::from(has_begun && !self.has_ended && self.generation.is_some());
+            if has_begun && !self.has_ended && self.generation.is_some() {
+                self.completed.push(CompletedRebalance { at, generation: *generation });
+            }
             self.generation = Some(*generation);
         }
     }
@@ -38,8 +49,8 @@ mod tests {
     fn rebalance_counts_once_for_all_members_and_only_while_group_works() {
         let mut group = GroupRebalances::default();
         let mut count_after = |action, has_begun| {
-            group.observe(&action, has_begun);
-            group.count
+            group.observe(0, &action, has_begun);
+            group.completed.len()
         };
         let assigned = |id: &str, generation| MemberAction::Assigned { id: id.into(), generation, partitions: vec![] };
         assert_eq!([1, 2].map(|generation| count_after(assigned("a", generation), false)), [0, 0]);
