@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import time
 import urllib.parse
+import urllib.request
 from pathlib import Path
 
 import confluent_kafka as kafka
@@ -133,8 +134,8 @@ def drive_topics(console, bootstrap):
     console.button("Edit", console.row("segment.ms"))
     console.fill(value=HOSTILE)
     console.dialog.locator("[type=submit]").click()
-    expect(console.dialog).to_contain_text("INVALID_CONFIG")
-    console.fill(value=7_200_000)
+    expect(console.dialog).to_contain_text("write a whole number of milliseconds, or a duration such as")
+    console.fill(value="2 hours")
     console.confirm("gregor config set segment.ms=7200000 --topic=orders", "Changed segment.ms")
     expect(console.row("segment.ms")).to_contain_text("7200000 2 hours")
     expect(console.row("retention.ms").filter(has_text="this topic")).to_contain_text("-1 no limit")
@@ -397,6 +398,9 @@ def test_console_shows_empty_large_binary_and_corrupt_records(start, visit, work
     console.search()
     expect(console.main).to_contain_text("blobs-0: the batch with offsets 2 to 2 cannot be decoded")
     expect(console.records).to_have_count(4)
+    console.link("Export as JSON lines")
+    expect(console.main).to_contain_text("The export has failed. blobs-0: the batch with offsets 2 to 2")
+    assert len(console.download("Export the readable records", work).read_text().split("\n")) == 4 + 1
     console.records.first.click()
     expect(console.records.first).to_contain_text("empty, 0 bytes")
     console.records.last.click()
@@ -722,9 +726,9 @@ def test_console_needs_token_and_shows_denied_requests_in_place(start, serve, vi
     expect(console.main).to_contain_text("Cannot read the configuration: TOPIC_AUTHORIZATION_FAILED")
     console.button("Delete")
     console.dialog.locator("[type=submit]").click()
-    expect(console.dialog).to_contain_text("TOPIC_AUTHORIZATION_FAILED")
+    expect(console.dialog).to_contain_text("Not done. This user lacks an ACL for that on the topic")
     console.open("/messages?text=in")
-    expect(console.main).to_contain_text("listed-0: not read: TOPIC_AUTHORIZATION_FAILED")
+    expect(console.main).to_contain_text("listed-0: not read: this user lacks an ACL for that on the topic")
     expect(console.records.locator(".value")).to_have_text(["in orders"])
     console.audit("denied")
     for path in "/acls", "/broker?id=1":
@@ -770,3 +774,198 @@ def test_console_works_against_apache_kafka(require, serve, visit, work, port):
     console.link("What if it fails?")
     expect(console.main).to_contain_text("The quorum would be lost")
     drive_removal(console)
+
+
+def test_console_empties_all_partitions_or_none_and_exports_what_is_readable(start, visit, work):
+    cluster = start()
+    cluster("topic", "create", "orders", "-p", 3, "-r", 1, "--config", "retention.ms=no limit")
+    produce(cluster.bootstrap, "orders", orders(15))
+    cluster("cluster", "kill", 3)
+    console = visit(cluster.url + "/topic?name=orders")
+    expect(console.row("Offline")).to_contain_text("has no leader")
+    console.button("Empty")
+    console.dialog.locator("[type=submit]").click()
+    expect(console.dialog).to_contain_text("Not done. No broker leads orders-")
+    console.audit("empty-refused")
+
+    console.open("/messages?topic=orders")
+    exported = console.download("Export as JSON lines", work)
+    assert (exported.name, len(exported.read_text().splitlines())) == ("records-incomplete.jsonl", 10)
+    expect(console.main).to_contain_text(re.compile(r"The exported file lacks records\. orders-\d: not read"))
+    console.audit("export-incomplete")
+    cluster("cluster", "heal")
+    assert len(cluster("consume", "orders", "--from-beginning", "--exit").splitlines()) == 15
+
+    # The age of a group's first unread record goes with that record.
+    commit(cluster.bootstrap, {"billing": 1})
+    group = visit(cluster.url + "/groups")
+    expect(group.row("billing")).to_contain_text("days")
+    console.open("/topic?name=orders")
+    console.button("Empty")
+    console.confirm("delete-records orders --all-partitions --before-offset=-1", "Deleted all records of orders")
+    expect(group.row("billing")).not_to_contain_text("days")
+
+
+def test_console_names_partitions_that_it_has_emptied_before_one_fails(start, visit):
+    cluster = start("--faults")
+    cluster("topic", "create", "orders", "-p", 3, "-r", 1)
+    control = json.loads(cluster("cluster", "start", "-o", "json"))["http"]
+    fault = {"api": "DeleteRecords", "topic": "orders", "partition": 1, "error": "REQUEST_TIMED_OUT", "times": -1}
+    urllib.request.urlopen(f"{control}/v1/faults", json.dumps(fault | {"when": "after"}).encode()).close()
+    console = visit(cluster.url + "/topic?name=orders")
+    console.button("Empty")
+    console.dialog.locator("[type=submit]").click()
+    expect(console.dialog).to_contain_text("Partly done. Deleted the records of orders-0, orders-2; outcome unknown for orders-1")
+
+
+def test_console_says_what_has_become_of_a_change_without_a_quorum(start, serve, visit):
+    cluster = start("--dir", "elsewhere")
+    cluster("topic", "create", "orders", "-p", 1, "-b", cluster.bootstrap)
+    local = visit(cluster.url + "/topic/configuration?name=orders")
+    # In another directory, a console does not know the faults of the nodes.
+    moved = visit(serve("-b", cluster.bootstrap) + "/topic/configuration?name=orders")
+    for console in local, moved:
+        console.button("Edit", console.row("segment.ms"))
+        console.fill(value="2 hours")
+    cluster("cluster", "--dir", "elsewhere", "kill", 2, 3)
+
+    local.dialog.locator("[type=submit]").click()
+    expect(local.dialog).to_contain_text("Not done. The controller quorum has no majority, because nodes 2,3 are down")
+    moved.dialog.locator("[type=submit]").click()
+    moved.button("Close", moved.dialog)
+    expect(moved.toast).to_contain_text(re.compile(r"Outcome unknown\. .*the change may still take effect"))
+    moved.audit("outcome-unknown")
+
+
+def test_console_searches_escaped_text_as_it_shows_it(start, visit):
+    cluster = start("-n", 1)
+    cluster("topic", "create", "orders", "-p", 1)
+    value = {"备注": "请在工作日送货上门，谢谢" * 8 + " urgent", "客户": "王小明", "状态": "已发货"}
+    produce(cluster.bootstrap, "orders", [{"value": json.dumps(value, ensure_ascii=odd)} for odd in (True, False) * 3])
+    console = visit(cluster.url + "/messages?topic=orders")
+
+    for pattern, found in ("已发货", "已发货"), ("王.明", "王小明"), ("[王李]小", "王小"):
+        console.search(text=pattern, regex=True)
+        expect(console.records.locator("mark")).to_have_text([found] * 6)
+        assert len(cluster("consume", "orders", "--to-offset", 6, "--regex", "--grep", pattern).splitlines()) == 6
+    console.search(text="urgent", regex=False)
+    excerpt = '…谢请在工作日送货上门，谢谢 urgent", "客户": "王小明", "状态": "已发货"}'
+    expect(console.records.locator(".value")).to_have_text([excerpt] * 6)
+    console.audit("excerpts")
+
+
+def test_console_produces_tombstone_and_tails_recreated_topic(start, visit):
+    cluster = start("-n", 1)
+    cluster("topic", "create", "orders", "-p", 2)
+    console = visit(cluster.url + "/messages?topic=orders&from=oldest")
+    tail = visit(cluster.url + "/messages?topic=orders&from=live")
+    expect(tail.main).to_contain_text("Live: 0 new records")
+
+    console.button("Produce")
+    console.fill(key="k", partition=0)
+    console.confirm("gregor produce orders", "Produced a record to orders-0 at offset 0")
+    console.button("Produce")
+    console.fill(key="k", partition=0, value="ignored", tombstone=True)
+    expect(console.dialog.locator(".command")).to_contain_text("printf '%s\\n' k: | gregor produce orders")
+    console.audit("tombstone")
+    console.confirm("--tombstone", "Produced a tombstone to orders-0 at offset 1")
+    expect(console.records.locator(".value")).to_have_text(["empty", "null"])
+
+    expect(tail.records).to_have_count(2)
+    cluster("topic", "delete", "orders")
+    cluster("topic", "create", "orders", "-p", 1)
+    produce(cluster.bootstrap, "orders", [{"value": value} for value in "abc"])
+    expect(tail.records.locator(".value")).to_have_text(["c", "b", "a", "null", "empty"])
+    expect(tail.main.locator("#search-notices")).to_have_text(re.compile(r"^Deleted and created again: orders\.[^.]*\.$"))
+
+
+def test_console_saves_every_restart_and_no_local_path(start, visit, work):
+    cluster = start()
+    console = visit(cluster.url)
+    expect(console.node(2)).to_contain_text("Running")
+    for _ in range(2):
+        assert request(cluster.url, "POST", "/actions/fault?fault=restart&node=2", Origin=cluster.url).status == 200
+    cluster("cluster", "restart", 3)
+    console.section("Timeline")
+    expect(console.main.get_by_role("region", name="Events")).to_contain_text("fault ends: broker 3 stopped")
+
+    console.button("Save as scenario")
+    scenario = console.download("Download incident.toml", work)
+    assert re.findall(r'fault = "([\w-]+)"', scenario.read_text()) == ["restart"] * 3
+    assert str(work) not in scenario.read_text()
+    cluster("sim", "run", scenario, "--seeds", 1, timeout=300)
+
+
+def start_kafka_with_tls(cluster, work, port):
+    """Starts Apache Kafka with the certificate and the users of a local cluster, and returns its address."""
+    security = cluster.directory / "security"
+    admin, alice = ((security / f"{user}.password").read_text().strip() for user in ("admin", "alice"))
+    login = f'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="{admin}"'
+    overrides = {
+        "listener.security.protocol.map": "SECURE:SASL_SSL,CONTROLLER:PLAINTEXT",
+        "listeners": f"SECURE://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}",
+        "advertised.listeners": f"SECURE://localhost:{port}",
+        "inter.broker.listener.name": "SECURE",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "listener.name.secure.plain.sasl.jaas.config": f'{login} user_admin="{admin}" user_alice="{alice}";',
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": security / "server.pem",
+        "ssl.truststore.type": "PEM",
+        "ssl.truststore.location": security / "ca.pem",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:admin;User:ANONYMOUS",
+    }
+    (work / "kafka").mkdir()
+    (work / "kafka/overrides.properties").write_text("".join(f"{key}={value}\n" for key, value in overrides.items()))
+    run(HERE / "kafka/server", work / "kafka", port, "start", timeout=180)
+    return f"localhost:{port}"
+
+
+@pytest.mark.parametrize("server", ["gregor", "kafka"])
+def test_console_works_with_tls_and_few_acls(server, require, start, serve, visit, work, port):
+    cluster = start("-n", 1, "--tls", "--sasl", "plain")
+    bootstrap = cluster.bootstrap
+    if server == "kafka":
+        require("java")
+        cluster("cluster", "stop")
+        bootstrap = start_kafka_with_tls(cluster, work, port)
+    as_user = lambda name: ["-b", bootstrap, "--command-config", cluster.directory / f"security/{name}.properties"]
+    admin = lambda *arguments, **options: cluster(*arguments, *as_user("client"), **options)
+    for topic in "orders", "audit":
+        admin("topic", "create", topic, "-p", 1, "-r", 1)
+        admin("produce", topic, input=f"in {topic}\n")
+        admin("acl", "create", "alice", "read", f"topic:{topic}")
+    admin("acl", "create", "alice", "write", "topic:orders")
+    admin("consume", "orders", "--group", "billing", "--from-beginning", "-n", 1)
+
+    alice = visit(serve(*as_user("alice")))
+    alice.open("/messages?topic=orders&from=oldest")
+    alice.button("Produce")
+    alice.fill(key="k", tombstone=True)
+    alice.confirm("--command-config", "Produced a tombstone to orders-0 at offset 1")
+    expect(alice.records.locator(".value")).to_have_text(["in orders", "null"])
+    for topic, button in ("audit", "Produce"), ("orders", "Empty"), ("orders", "Add partitions"):
+        alice.open(f"/topic?name={topic}")
+        alice.button(button)
+        alice.dialog.locator("[type=submit]").click()
+        expect(alice.dialog).to_contain_text(re.compile(r"Not done\. .*his user lacks an ACL for that on the topic"))
+    assert json.loads(cluster("group", "list", "-o", "json", *as_user("alice"))) == []
+    assert json.loads(cluster("topic", "describe", "orders", "-o", "json", *as_user("alice")))[0]["high_watermark"] == 2
+    assert json.loads(admin("group", "list", "-o", "json"))[0]["lag"] == 1
+
+    console = visit(serve(*as_user("client")))
+    tail = visit(serve(*as_user("client")))
+    tail.open("/messages?topic=audit&from=live")
+    expect(tail.main).to_contain_text("Live: 0 new records")
+    admin("topic", "delete", "audit")
+    admin("topic", "create", "audit", "-p", 1, "-r", 1, "--config", "cleanup.policy=compact")
+    admin("produce", "audit", "-K", ":", input="k:again\n")
+    expect(tail.records.locator(".value")).to_have_text(["again"])
+    console.open("/topic?name=audit")
+    console.button("Empty")
+    console.dialog.locator("[type=submit]").click()
+    expect(console.dialog).to_contain_text("Not done. audit-0: a compacted topic loses records only to tombstones")
+    console.open("/topic?name=orders")
+    console.button("Empty")
+    console.confirm("--all-partitions", "Deleted all records of orders")

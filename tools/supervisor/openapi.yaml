@@ -156,6 +156,29 @@ paths:
       responses:
         "200": { $ref: "#/components/responses/Nodes" }
         default: { $ref: "#/components/responses/Error" }
+  /v1/nodes/{selector}/slow-link:
+    parameters:
+      - $ref: "#/components/parameters/Selector"
+      - $ref: "#/components/parameters/Group"
+      - $ref: "#/components/parameters/TransactionalId"
+    post:
+      operationId: slowDownLinks
+      summary: Delay the traffic from these nodes to others, until `heal`
+      description: It replaces an earlier delay of the same link. `slow_links` in `GET /v1/cluster` lists the delays.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [delay_ms]
+              additionalProperties: false
+              properties:
+                delay_ms: { type: integer, minimum: 1, maximum: 3600000 }
+                other: { type: string, description: A selector of the nodes that receive. By default the node with the next id. }
+      responses:
+        "200": { $ref: "#/components/responses/Nodes" }
+        default: { $ref: "#/components/responses/Error" }
   /v1/heal:
     post:
       operationId: heal
@@ -308,6 +331,11 @@ components:
             The path of a file with the URL of the schema registry. With TLS or SASL that URL has a password, so
             `environment` lacks `SCHEMA_REGISTRY_URL`.
         security_protocol: { type: string, enum: [PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL] }
+        slow_links:
+          type: array
+          items:
+            type: object
+            properties: { from: { type: integer }, to: { type: integer }, delay_ms: { type: integer } }
         nodes:
           type: array
           items:

@@ -5,11 +5,15 @@
 //! The command line and the console both use it, and so give the same answers. It prints nothing, and works against
 //! Apache Kafka too.
 
+pub mod changes;
+pub mod config_values;
 pub mod consumer_groups;
 pub mod escaping;
 pub mod health;
+pub mod log_ranges;
 pub mod open_transactions;
 pub mod placement;
+pub mod record_deletion;
 pub mod records;
 pub mod schema_registry;
 pub mod shell;

@@ -1,4 +1,4 @@
-//! The search in records, by a text or by their fields, and the JSON form of what it finds.
+//! The search in records, by a text or by their fields, and the forms in which what it finds is printed.
 
 mod expression;
 mod fields;
@@ -6,10 +6,12 @@ mod jq;
 mod json;
 mod json_node;
 mod string_pattern;
+mod template;
 mod text_search;
 
 pub use fields::{FieldColumn, FieldFilter};
 pub use json::write_json;
+pub use template::RecordTemplate;
 pub use text_search::TextSearch;
 
 use crate::schema_registry::{DecodedRecord, RecordDecoder, RecordPart, UndecodedRecords};

@@ -21,7 +21,8 @@ const OFFSETS: [&str; 3] = ["", " %z", " %:::z"];
 /// # Errors
 /// Returns a message that shows the formats.
 pub fn parse(text: &str) -> Result<WallMillis, String> {
-    parse_at(text.trim(), time::wall_now())
+    // The console puts a no-break space before a unit.
+    parse_at(&text.trim().replace('\u{a0}', " "), time::wall_now())
 }
 
 fn parse_at(text: &str, now_ms: i64) -> Result<WallMillis, String> {

@@ -2,7 +2,7 @@
 
 pub use protocol::wording::{comma_list, counted};
 
-use administration::escaping;
+use administration::{changes::ChangeFailure, escaping};
 use comfy_table::{Table, presets};
 use serde::Serialize;
 use serde_json::Value;
@@ -26,6 +26,11 @@ impl CliError {
     /// Creates a usage error with exit code 2: the command line is invalid.
     pub fn usage(message: impl Into<String>) -> Self {
         Self { message: message.into(), code: 2 }
+    }
+
+    /// Creates the error of a change to `subject`, which says whether the change has happened.
+    pub fn of_change(subject: impl fmt::Display, failure: impl Into<ChangeFailure>) -> Self {
+        Self::new(format!("{subject}: {}", failure.into()))
     }
 
     /// Returns whether the command line is invalid.

@@ -33,11 +33,11 @@ impl ShareReader {
         options
     }
 
-    /// Subscribes to `topic`.
-    pub fn new(cluster: Cluster, options: ShareConsumerOptions, topic: &str, kind: AcknowledgeType) -> Self {
+    /// Subscribes to `topics`.
+    pub fn new(cluster: Cluster, options: ShareConsumerOptions, topics: &[String], kind: AcknowledgeType) -> Self {
         let max_poll_records = options.consumer.max_poll_records;
         let consumer = ShareConsumer::new(cluster, options);
-        consumer.subscribe([topic]);
+        consumer.subscribe(topics.iter().map(String::as_str));
         Self { consumer, kind, max_poll_records }
     }
 

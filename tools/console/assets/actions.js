@@ -4,6 +4,8 @@ const dialog = document.getElementById("dialog");
 const TOAST_MS = 8000;
 const COPIED_MS = 1500;
 const PREVIEW_DELAY_MS = 200;
+// A request without a response may have arrived.
+const UNKNOWN_OUTCOME = "Outcome unknown. ";
 // The actions in progress, which a double click must not repeat.
 const running = new Set();
 let previews = 0;
@@ -12,17 +14,17 @@ const isHtml = (response) => response.headers.get("content-type")?.includes("htm
 const failure = (text) => ({ ok: false, html: element("div", "notice bad", text).outerHTML });
 
 // Returns whether a request succeeded, and the HTML of its result or its error.
-async function call(address, options) {
+async function call(address, options, caveat = "") {
   try {
     const response = await fetch(address, options);
     const text = await response.text();
     return isHtml(response) ? { ok: response.ok, html: text } : failure(text);
   } catch {
-    return failure("The console does not respond. Has gregor stopped?");
+    return failure(`${caveat}The console does not respond. Has gregor stopped?`);
   }
 }
 
-async function post(address, form) {
+async function post(address, form, caveat) {
   const body = form && new URLSearchParams(new FormData(form));
   for (const file of form?.querySelector("[type=file]")?.files ?? []) {
     try {
@@ -31,7 +33,7 @@ async function post(address, form) {
       return failure(`${file.name} has changed or is gone: choose it again.`);
     }
   }
-  return call(address, { method: "POST", body });
+  return call(address, { method: "POST", body }, caveat);
 }
 
 // Shows a message instead of the previous one. An error stays until it is closed.
@@ -51,19 +53,22 @@ function showSavedToast() {
 
 function showResult({ ok, html }) {
   const next = fragment(html).firstElementChild.dataset.location;
-  if (!next) {
+  // The results of a search are not refreshed with their page. A live tail gets the new record by itself.
+  const isOutdated = ok && document.querySelector("#results:not([data-live])");
+  if (!next && !isOutdated) {
     toast(html, !ok);
     return refresh();
   }
   sessionStorage.toast = html;
-  location.assign(next);
+  if (next) location.assign(next);
+  else location.reload();
 }
 
 async function runInBackground(address, form) {
   if (running.has(address)) return;
   running.add(address);
   toast("<p>Working…</p>", true);
-  const result = await post(address, form);
+  const result = await post(address, form, UNKNOWN_OUTCOME);
   running.delete(address);
   showResult(result);
 }
@@ -103,7 +108,9 @@ dialog.addEventListener("submit", async (event) => {
   previews++;
   const label = button.textContent;
   Object.assign(button, { disabled: true, textContent: "Working…" });
-  const result = await post(form.getAttribute("action"), form);
+  // Nothing can take back a change that has been sent. Its result is shown even if the dialog is closed.
+  form.querySelector("[data-close]").textContent = "Close";
+  const result = await post(form.getAttribute("action"), form, UNKNOWN_OUTCOME);
   Object.assign(button, { disabled: false, textContent: label });
   const isOpen = dialog.open && form.isConnected;
   if (!result.ok && isOpen) return form.querySelector(".preview").replaceChildren(fragment(result.html));

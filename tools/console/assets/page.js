@@ -4,6 +4,7 @@
 //   data-keep        a script owns the children, so a refresh leaves them alone
 //   data-filter      a form that filters the page as the user types
 //   data-when        "name=value": shown only while that field of its form has that value
+//   data-unless      the name of a checkbox: shown only while that is not checked
 //   data-chart       the data of a chart (charts.js)
 //   data-search      the URL of a search's events; data-load, that of a record's details (search.js)
 //   data-copy-view   a button that copies the visible view of a key or a value, or its data-decoded (search.js)
@@ -71,6 +72,7 @@ function showFields(form) {
     field.hidden = form.elements[name].value !== value;
     field.querySelector("input").disabled = field.hidden;
   }
+  for (const field of form.querySelectorAll("[data-unless]")) field.hidden = form.elements[field.dataset.unless].checked;
 }
 
 function filter(form) {

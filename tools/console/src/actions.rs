@@ -1,5 +1,6 @@
 //! Everything that changes a cluster. Each action has a dialog, a preview with the command that does the same, and a
-//! result. The URL names the action and its subject, and the form has the rest.
+//! result. The URL names the action and its subject, and the form has the rest. A result that is no success says whether
+//! the action is not done, is partly done, or has an unknown outcome.
 
 mod groups;
 mod nodes;
@@ -11,10 +12,11 @@ pub(crate) use nodes::faults_of_one_node;
 
 use crate::{
     Console,
-    pages::widgets::{command, dialog_heading, error},
+    pages::widgets::{command, dialog_heading, error, sentence},
     parameters::{Parameters, url},
     snapshot::ClusterSnapshot,
 };
+use administration::changes::{ChangeEffect, ChangeFailure};
 use axum::{
     extract::{Path, RawQuery, State},
     http::StatusCode,
@@ -23,6 +25,7 @@ use axum::{
 use client::{Admin, Cluster};
 use futures_util::future::BoxFuture;
 use maud::{Markup, html};
+use protocol::wording::capitalized;
 use runtime::task;
 use std::{sync::Arc, time::Duration};
 
@@ -72,7 +75,7 @@ trait Action: Send + Sync {
     }
 
     /// Carries the action out.
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>>;
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>>;
 
     /// Returns whether a snapshot has the result, which the user expects on the next page.
     fn shows_in(&self, _cluster: &ClusterSnapshot) -> bool {
@@ -106,6 +109,24 @@ pub(crate) fn address(name: &str, subject: &[(&str, &str)]) -> String {
 /// Returns an admin client with connections of its own, which have not been to a node that has failed since.
 fn admin(console: &Console) -> Admin {
     Admin::new(Cluster::new(console.monitor.client_options()), TIMEOUT)
+}
+
+/// Refuses a change that a local cluster would apply only once it is healed, when the user no longer expects it.
+async fn require_quorum(console: &Console) -> Result<(), ChangeFailure> {
+    let Some(control) = console.options.local.as_ref().filter(|_| console.monitor.cluster().local.is_some()) else {
+        return Ok(());
+    };
+    let lost = control.observe().await.and_then(|local| local.nodes.lost_quorum());
+    lost.map_or(Ok(()), |cause| Err(ChangeFailure::not_done(cause)))
+}
+
+fn failure_notice(failure: &ChangeFailure) -> Markup {
+    let tone = if failure.effect == ChangeEffect::NotDone { "bad" } else { "warning" };
+    html! {
+        div class={ "notice " (tone) } role="alert" {
+            b { (capitalized(&failure.effect.to_string())) "." } " " (sentence(&failure.reason))
+        }
+    }
 }
 
 fn respond(result: Result<Markup, String>) -> (StatusCode, Html<String>) {
@@ -162,12 +183,18 @@ pub(crate) async fn run(
     let run = async move {
         let cluster = console.monitor.visit().await;
         let action = (find(&name)?.parse)(&cluster, &given)?;
-        let outcome = action.run(&console).await?;
-        console.monitor.refresh(|cluster| action.shows_in(cluster)).await;
+        let result = action.run(&console).await;
+        if !result.as_ref().is_err_and(|failure| failure.effect == ChangeEffect::NotDone) {
+            console.monitor.refresh(|cluster| result.is_err() || action.shows_in(cluster)).await;
+        }
+        let outcome = result?;
         Ok(html! {
             div data-location=[outcome.location] { p { (outcome.message) } (command(&action.command(&console))) }
         })
     };
     // A change goes to its end even if the connection closes.
-    respond(task::spawn("console-action", run).await.unwrap_or_else(|error| Err(error.to_string())))
+    match task::spawn("console-action", run).await.unwrap_or_else(|error| Err(ChangeFailure::unknown(error))) {
+        Ok(markup) => respond(Ok(markup)),
+        Err(failure) => (StatusCode::UNPROCESSABLE_ENTITY, Html(failure_notice(&failure).0)),
+    }
 }

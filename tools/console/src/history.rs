@@ -1,10 +1,11 @@
 //! Pure. The last ten minutes of a cluster, derived from its snapshots. Times are milliseconds since the Unix epoch.
 //!
-//! A change that is undone between two samples is not seen. The faults that the console itself injects always are.
+//! A change that is undone between two samples is not seen. The faults that the console itself injects always are, and
+//! so is a restart of a local node, which leaves it with another process.
 
 use crate::{
     scenario_file,
-    snapshot::{ClusterSnapshot, GroupsSnapshot, NodeCondition, PartitionStatus},
+    snapshot::{ClusterSnapshot, GroupsSnapshot, NodeCondition, NodeStatus, PartitionStatus},
 };
 use administration::health::NodeState;
 use client::{BrokerId, LeaderEpoch, PartitionName, TopicId, admin::GroupDescription};
@@ -108,9 +109,12 @@ pub(crate) enum LagTrend {
     Falling,
 }
 
-fn fault_of(condition: NodeCondition) -> Option<FaultCause> {
+fn fault_of(node: &NodeStatus, cluster: &ClusterSnapshot) -> Option<FaultCause> {
+    let was_stopped = cluster.local.as_ref().is_some_and(|local| local.stopped.contains(&node.id));
+    let condition = node.condition;
     match condition {
         NodeCondition::Running | NodeCondition::Starting | NodeCondition::Faulty(NodeState::Running) => None,
+        NodeCondition::Faulty(NodeState::Down) if was_stopped => Some(FaultCause::Known(FaultKind::Restart)),
         NodeCondition::Faulty(NodeState::Down) => Some(FaultCause::Known(FaultKind::Kill)),
         NodeCondition::Faulty(NodeState::Paused) => Some(FaultCause::Known(FaultKind::Pause)),
         NodeCondition::Faulty(NodeState::Isolated) => Some(FaultCause::Known(FaultKind::Isolate)),
@@ -179,8 +183,12 @@ impl ClusterHistory {
 
     fn record_nodes(&mut self, before: &ClusterSnapshot, after: &ClusterSnapshot, now: i64) {
         for node in after.nodes.values() {
-            if self.acted_until.get(&node.id).is_none_or(|until| *until < after.at) {
-                self.set_fault(node.id, fault_of(node.condition), after.at, before);
+            let acted_until = self.acted_until.get(&node.id).copied();
+            if acted_until.is_none_or(|until| until < before.at) {
+                self.record_start(node.id, before, after);
+            }
+            if acted_until.is_none_or(|until| until < after.at) {
+                self.set_fault(node.id, fault_of(node, after), after.at, before);
             }
             if before.nodes.get(&node.id).is_some_and(|earlier| earlier.is_fenced != node.is_fenced) {
                 let text = if node.is_fenced { "is fenced" } else { "is unfenced" };
@@ -198,6 +206,18 @@ impl ClusterHistory {
         if let Some(id) = elected {
             self.add_event(now, EventSubject::Node(id), "becomes the active controller".to_owned());
         }
+    }
+
+    /// If a local node has another process, ends the time in which it was down, even if no sample has seen that.
+    fn record_start(&mut self, node: i32, before: &ClusterSnapshot, after: &ClusterSnapshot) {
+        let pid = |cluster: &ClusterSnapshot| cluster.local.as_ref()?.pids.get(&node).copied();
+        if pid(before).zip(pid(after)).is_none_or(|(earlier, later)| earlier == later) {
+            return;
+        }
+        if before.nodes.get(&node).is_some_and(|earlier| earlier.condition != NodeCondition::Faulty(NodeState::Down)) {
+            self.set_fault(node, Some(FaultCause::Known(FaultKind::Restart)), before.at, before);
+        }
+        self.set_fault(node, None, after.at, before);
     }
 
     /// Makes `cause` the only fault of a node from `at` on. `cluster` has the roles before it.
@@ -231,10 +251,16 @@ impl ClusterHistory {
         self.acted_until.insert(node, i64::MAX);
     }
 
-    /// Notes that the injection that began at `began_at` has ended. One that failed did not happen.
-    pub(crate) fn end_injection(&mut self, node: i32, began_at: i64, at: i64, has_failed: bool) {
+    /// Notes that the injection that began at `began_at` has ended, and with it a restart.
+    pub(crate) fn end_injection(&mut self, node: i32, began_at: i64, at: i64, is_not_done: bool) {
         self.acted_until.insert(node, at);
-        self.faults.retain(|fault| !(has_failed && fault.node == node && fault.from == began_at));
+        let is_it = |fault: &FaultPeriod| fault.node == node && fault.from == began_at;
+        self.faults.retain(|fault| !(is_not_done && is_it(fault)));
+        let is_restart =
+            |fault: &&mut FaultPeriod| is_it(fault) && fault.cause == FaultCause::Known(FaultKind::Restart);
+        if let Some(restart) = self.faults.iter_mut().find(is_restart) {
+            restart.to = Some(at);
+        }
     }
 
     fn add_event(&mut self, at: i64, subject: EventSubject, text: String) {
@@ -293,7 +319,11 @@ fn describe_change(before: Option<&GroupDescription>, after: &GroupDescription) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::fixture::{cluster, with_down};
+    use crate::{
+        LocalObservation,
+        snapshot::fixture::{cluster, with_down},
+    };
+    use administration::health::{LocalNodes, QuorumState};
 
     fn periods(history: &ClusterHistory) -> Vec<(&str, i64, Option<i64>)> {
         history.faults.iter().map(|fault| (fault.cause.label(), fault.from, fault.to)).collect()
@@ -311,6 +341,41 @@ mod tests {
         history.record_cluster(&healthy(20), &healthy(30), 31);
         assert_eq!(periods(&history), [("kill", 10, Some(30))]);
         assert_eq!(history.faults[0].led.as_ref().unwrap().to_string(), "orders-0");
+    }
+
+    #[test]
+    fn each_restart_is_a_period_even_between_two_samples() {
+        let sample = |at, pid| {
+            let nodes = LocalNodes {
+                states: SortedMap::new(),
+                ports: SortedMap::new(),
+                voters: Vec::new(),
+                dir_option: String::new(),
+                lacks_proxy: false,
+            };
+            let local = LocalObservation {
+                nodes,
+                quorum: QuorumState::Unknown,
+                racks: SortedMap::new(),
+                pids: [(2, pid)].into(),
+                stopped: [2].into(),
+                directory: String::new(),
+                has_proxy: false,
+            };
+            ClusterSnapshot { local: Some(local), ..cluster(at, &[&[2, 1, 3]]) }
+        };
+        let mut history = ClusterHistory::default();
+        for began_at in [10, 13] {
+            history.begin_injection(FaultKind::Restart, 2, began_at, &sample(5, 100));
+            history.end_injection(2, began_at, began_at + 2, false);
+        }
+        let samples =
+            [sample(5, 100), sample(20, 102), sample(30, 103), with_down(sample(40, 103), 2), sample(50, 104)];
+        for pair in samples.windows(2) {
+            history.record_cluster(&pair[0], &pair[1], pair[1].at);
+        }
+        let expected = [(10, 12), (13, 15), (20, 30), (40, 50)].map(|(from, to)| ("restart", from, Some(to)));
+        assert_eq!(periods(&history), expected);
     }
 
     #[test]

@@ -23,16 +23,17 @@ mod transactions;
 mod what_if;
 
 use administration::{
+    changes::ChangeFailure,
     health::{AddressOrigin, LocalNodes, ProbePlan, QuorumState},
     schema_registry::RegistryLocation,
     shell,
 };
 use client::ClusterOptions;
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use futures_util::future::BoxFuture;
 use runtime::{
     net::Listener,
-    sync::{AsyncMutex, Semaphore, Shutdown},
+    sync::{AsyncMutex, Lock, LockRank, Semaphore, Shutdown},
     task,
 };
 use scenario::{ClusterSpec, fault::real::NodeFault};
@@ -72,9 +73,9 @@ pub trait LocalControl: Send + Sync {
     /// Returns the current state of the nodes, unless the cluster has been deleted.
     fn observe(&self) -> BoxFuture<'_, Option<LocalObservation>>;
     /// Injects a fault into one node.
-    fn inject(&self, fault: NodeFault, node: i32) -> BoxFuture<'_, Result<(), String>>;
+    fn inject(&self, fault: NodeFault, node: i32) -> BoxFuture<'_, Result<(), ChangeFailure>>;
     /// Ends every fault, and waits until every replica is in sync.
-    fn heal(&self) -> BoxFuture<'_, Result<(), String>>;
+    fn heal(&self) -> BoxFuture<'_, Result<(), ChangeFailure>>;
     /// Returns the nodes, their racks and their server properties, as a scenario has them.
     fn spec(&self) -> Result<ClusterSpec, String>;
 }
@@ -88,6 +89,10 @@ pub struct LocalObservation {
     pub quorum: QuorumState,
     /// The rack of each node that has one.
     pub racks: SortedMap<i32, String>,
+    /// The id of each node's latest process, which changes with every start.
+    pub pids: SortedMap<i32, u32>,
+    /// The nodes whose latest process has been asked to shut down.
+    pub stopped: SortedSet<i32>,
     /// The absolute path of the cluster's directory.
     pub directory: String,
     /// Whether the faults of the network can be injected.
@@ -106,6 +111,8 @@ struct Console {
     searches: Arc<Semaphore>,
     /// Held while a single record is read, which must not wait for a search to end.
     reading: Arc<AsyncMutex<()>>,
+    /// What the last export has left out. A download has no place for that, so the page of its search says it.
+    export_problem: Lock<Option<pages::export::ExportProblem>>,
 }
 
 /// Listens on the loopback interface. Port 0 is any free port.
@@ -130,6 +137,7 @@ pub fn serve(listener: Listener, options: ConsoleOptions, stop: Shutdown) -> Str
         traffic: traffic::SampleTraffic::new(),
         searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
         reading: Arc::default(),
+        export_problem: Lock::new(LockRank::Console, None),
         options,
     };
     task::spawn("console", runtime::http::serve(listener, routes::router(Arc::new(console), policy), stop));

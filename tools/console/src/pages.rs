@@ -5,6 +5,7 @@
 pub(crate) mod acls;
 pub(crate) mod broker;
 mod config_value;
+pub(crate) mod export;
 pub(crate) mod format;
 pub(crate) mod groups;
 mod highlight;

@@ -60,7 +60,7 @@ pub(crate) fn router(console: Arc<Console>, policy: AccessPolicy) -> Router {
         .route("/topic/configuration", get(topics::configuration))
         .route("/messages", get(messages::page))
         .route("/messages/stream", get(messages::stream))
-        .route("/messages/export", get(messages::export))
+        .route("/messages/export", get(pages::export::download))
         .route("/record", get(pages::record::details).layer(in_turn.clone()))
         .route("/record/outcomes", get(pages::outcomes::look_up))
         .route("/record/value", get(pages::record::value).layer(in_turn))

@@ -26,10 +26,18 @@ pub(crate) fn topic(cluster: &ClusterSnapshot) -> Option<(&str, &TopicStatus)> {
 ///
 /// # Errors
 /// There is no fault, or a scenario cannot have this cluster.
-pub(crate) fn write(spec: ClusterSpec, cluster: &ClusterSnapshot, faults: &[FaultPeriod]) -> Result<String, String> {
+pub(crate) fn write(
+    mut spec: ClusterSpec,
+    cluster: &ClusterSnapshot,
+    faults: &[FaultPeriod],
+) -> Result<String, String> {
     let mut faults: Vec<&FaultPeriod> = faults.iter().filter(|period| period.cause.fault().is_some()).collect();
     faults.sort_by_key(|fault| fault.from);
     let first = faults.first().ok_or("no node has had a fault in the last ten minutes: kill or pause one first")?.from;
+    // The scenario's topic is not tiered, and a path means nothing on another machine.
+    let is_local = |key: &str, value: &str| key.starts_with("remote.log.storage.") || value.starts_with('/');
+    let kept = spec.properties.iter().filter(|(key, value)| !is_local(key, value));
+    spec.properties = kept.map(|(key, value)| (key.clone(), value.clone())).collect();
     let topic = topic(cluster).map_or_else(
         || TopicSpec::new("orders", spec.brokers),
         |(name, topic)| TopicSpec {
@@ -107,11 +115,13 @@ mod tests {
         ];
         let mut spec = ClusterSpec::default();
         spec.properties.set("ssl.keystore.password", "hunter2");
+        spec.properties.set("remote.log.storage.url", "file:///home/alice/objects");
+        spec.properties.set("ssl.keystore.location", "/home/alice/node.pem");
         let text = write(spec, &cluster(1, &[&[2, 1, 3]]), &faults).unwrap();
         let steps = Scenario::parse(&text).unwrap().timeline.into_iter();
         let steps =
             steps.map(|step| format!("{} {} {:?}", step.at.unwrap(), step.node.unwrap(), step.duration.map(|it| it.0)));
         assert_eq!(Vec::from_iter(steps), ["5s leader of orders-0 Some(3s)", "28s 1 None", "28500ms 3 Some(100ms)"]);
-        assert!(!text.contains("hunter2"));
+        assert!(!text.contains("hunter2") && !text.contains("alice"), "{text}");
     }
 }

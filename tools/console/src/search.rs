@@ -4,6 +4,7 @@
 //! or cannot be decoded, and to read backwards. A log can only be fetched forwards, so "newest first" reads windows of
 //! growing size, each before the previous one. A partition that cannot be read gets a notice, and the others go on.
 //! With `read_committed`, it leaves out aborted records, and a partition ends at its first open transaction.
+//! It asks for topics by id, so that it never continues at an old offset in a topic that has been recreated.
 
 mod export;
 mod isolation;
@@ -25,6 +26,7 @@ use crate::{
     transactions::AbortedTransactions,
 };
 use administration::{
+    changes::explain,
     health::ProbePlan,
     records::{RecordFilter, TextSearch},
     schema_registry::{RecordDecoder, may_have_schema},
@@ -66,6 +68,8 @@ const PARTITIONS_PER_FETCH: usize = 64;
 const BATCH_BYTES_MAX: usize = 32 << 20;
 /// The last version of Fetch that names its topics.
 pub(crate) const FETCH_VERSION: i16 = 12;
+/// The first that has their ids instead. An older broker gets the names.
+const FETCH_BY_ID_VERSION: i16 = 13;
 const YIELD_INTERVAL: Duration = Duration::from_millis(50);
 const WINDOW_GROWTH: i64 = 4;
 const WINDOW_MAX: i64 = 1 << 20;
@@ -74,6 +78,7 @@ const WINDOW_MAX: i64 = 1 << 20;
 #[derive(Debug)]
 struct Cursor {
     tp: PartitionName,
+    topic_id: TopicId,
     /// The offsets that are being read, and the next one of them.
     window: Range<i64>,
     next: i64,
@@ -124,7 +129,7 @@ pub(crate) struct Scan {
     filter: Option<RecordFilter>,
     /// What the search covers, and its partitions in the snapshot of that time.
     scope: SearchScope,
-    known: SortedSet<PartitionName>,
+    known: SortedSet<(PartitionName, TopicId)>,
     scoped_at: i64,
     cursors: Vec<Cursor>,
     yielded_at: Instant,
@@ -182,7 +187,8 @@ impl Scan {
             }
             let window = first_window(query, &tp, first..end);
             let floor = if start == ScanStart::Newest { first } else { window.start };
-            cursors.push(Cursor { tp, next: window.start, window, floor, failing_since: None });
+            let topic_id = topic_id_of(&cluster, &tp);
+            cursors.push(Cursor { tp, topic_id, next: window.start, window, floor, failing_since: None });
         }
         let total = cursors.iter().map(|cursor| cursor.remaining() as f64).sum();
         let origins = cursors.iter().filter_map(|cursor| Some((cursor.tp.clone(), cursor.origin(start)?))).collect();
@@ -196,7 +202,7 @@ impl Scan {
             isolation,
             filter,
             scope: query.scope.clone(),
-            known: query.partitions.iter().cloned().collect(),
+            known: query.partitions.iter().map(|tp| (tp.clone(), topic_id_of(&cluster, tp))).collect(),
             scoped_at: 0,
             cursors,
             yielded_at: time::now(),
@@ -311,18 +317,25 @@ impl Scan {
         self.start != ScanStart::Live && self.cursors.iter().all(Cursor::is_done)
     }
 
-    /// Adds the partitions that were created after a live tail had started. All their records are new.
+    /// Adds the partitions that were created after a live tail had started, also those of a topic that has been
+    /// recreated. All their records are new.
     fn add_new_partitions(&mut self, cluster: &ClusterSnapshot) {
-        if self.start == ScanStart::Live && self.scoped_at != cluster.at {
-            self.scoped_at = cluster.at;
-            let new = self.scope.partitions(cluster).into_iter().filter(|tp| self.known.insert(tp.clone()));
-            self.cursors.extend(new.map(|tp| Cursor {
-                tp,
-                window: 0..i64::MAX,
-                next: 0,
-                floor: 0,
-                failing_since: None,
-            }));
+        if self.start != ScanStart::Live || self.scoped_at == cluster.at {
+            return;
+        }
+        self.scoped_at = cluster.at;
+        for tp in self.scope.partitions(cluster) {
+            let topic_id = topic_id_of(cluster, &tp);
+            if !self.known.insert((tp.clone(), topic_id)) {
+                continue;
+            }
+            for old in self.cursors.iter_mut().filter(|it| it.tp.topic == tp.topic && it.topic_id != topic_id) {
+                if !old.is_done() {
+                    old.finish();
+                    self.notices.note_recreation(&old.tp);
+                }
+            }
+            self.cursors.push(Cursor { tp, topic_id, window: 0..i64::MAX, next: 0, floor: 0, failing_since: None });
         }
     }
 
@@ -349,7 +362,7 @@ impl Scan {
             requests.push(self.request(led, bytes));
         }
         for (address, request) in by_leader.keys().zip(&requests) {
-            calls.push(Box::pin(self.brokers.call_up_to(FETCH_VERSION, address, request)));
+            calls.push(Box::pin(self.brokers.call_up_to(FETCH_BY_ID_VERSION, address, request)));
         }
         let responses = join_all(calls).await;
         for (led, response) in by_leader.values().zip(responses) {
@@ -357,7 +370,7 @@ impl Scan {
                 Ok(response) => self.receive(led, response),
                 Err(error) => {
                     for index in led.iter() {
-                        self.fail(*index, &error.to_string(), error.is_retriable());
+                        self.fail(*index, &explain(&error), error.is_retriable());
                     }
                 }
             }
@@ -369,13 +382,15 @@ impl Scan {
 
     fn request(&self, led: &[usize], bytes: usize) -> FetchRequest {
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for Cursor { tp, next, .. } in led.iter().map(|index| &self.cursors[*index]) {
+        for Cursor { tp, topic_id, next, .. } in led.iter().map(|index| &self.cursors[*index]) {
             let partition = FetchPartition::default().with_partition(tp.partition.0).with_fetch_offset(*next);
             let partition = partition.with_partition_max_bytes(PARTITION_BYTES);
             match topics.last_mut().filter(|topic| *topic.topic.as_str() == *tp.topic) {
                 Some(topic) => topic.partitions.push(partition),
-                None => topics
-                    .push(FetchTopic::default().with_topic(topic_name(&tp.topic)).with_partitions(vec![partition])),
+                None => {
+                    let topic = FetchTopic::default().with_topic(topic_name(&tp.topic)).with_topic_id(topic_id.0);
+                    topics.push(topic.with_partitions(vec![partition]));
+                }
             }
         }
         let request = FetchRequest::default().with_replica_id(WireBrokerId(-1)).with_session_epoch(-1);
@@ -385,9 +400,13 @@ impl Scan {
 
     fn receive(&mut self, led: &[usize], response: FetchResponse) {
         let mut results = SortedMap::new();
+        let cursors = led.iter().map(|index| &self.cursors[*index]);
+        let names: SortedMap<TopicId, Arc<str>> = cursors.map(|it| (it.topic_id, it.tp.topic.clone())).collect();
         for topic in response.responses {
+            let by_id = names.get(&TopicId(topic.topic_id)).filter(|_| topic.topic.is_empty());
+            let name = by_id.map_or(topic.topic.as_str(), |name| name);
             for data in topic.partitions {
-                let tp = PartitionName::new(&topic.topic, data.partition_index.into());
+                let tp = PartitionName::new(name, data.partition_index.into());
                 results.insert(tp, data);
             }
         }
@@ -400,7 +419,7 @@ impl Scan {
                 if has_moved {
                     self.clamp_to_log(index);
                 }
-                self.fail(index, &error.to_string(), has_moved || error.is_retriable());
+                self.fail(index, &explain(&error), has_moved || error.is_retriable());
                 continue;
             }
             let end = match self.isolation {
@@ -464,6 +483,10 @@ impl Scan {
     }
 }
 
+fn topic_id_of(cluster: &ClusterSnapshot, tp: &PartitionName) -> TopicId {
+    cluster.topics.get(&tp.topic).map_or(TopicId::ZERO, |topic| topic.topic_id)
+}
+
 /// Returns the offsets of a partition that are read first. `log` starts at the query's time, if it has one.
 fn first_window(query: &SearchQuery, tp: &PartitionName, log: Range<i64>) -> Range<i64> {
     match (query.start, query.page.last_listed(tp)) {
@@ -485,7 +508,7 @@ fn first_window(query: &SearchQuery, tp: &PartitionName, log: Range<i64>) -> Ran
 /// Searches a batch as a whole, which is faster than to decode its records. A schema can hide a text.
 fn cannot_match(text: &TextSearch, header: &BatchHeader, batch: &[u8]) -> bool {
     let lacks_text = |bytes: &[u8]| {
-        text.find(bytes).is_none() && RecordViews::new(header, bytes).all(|it| it.is_ok_and(|it| !may_have_schema(&it)))
+        !text.is_match(bytes) && RecordViews::new(header, bytes).all(|it| it.is_ok_and(|it| !may_have_schema(&it)))
     };
     match header.compression().filter(|_| text.is_literal()) {
         Some(Compression::None) => lacks_text(&batch[HEADER_BYTES..]),
@@ -512,7 +535,8 @@ mod tests {
     #[test]
     fn backward_windows_cover_log_exactly_once() {
         let tp = PartitionName::new("orders", PartitionIndex(0));
-        let mut cursor = Cursor { tp, window: 990..1000, next: 990, floor: 700, failing_since: None };
+        let mut cursor =
+            Cursor { tp, topic_id: TopicId::ZERO, window: 990..1000, next: 990, floor: 700, failing_since: None };
         let mut windows = Vec::new();
         assert_eq!(cursor.remaining(), 300);
         while !cursor.is_done() {

@@ -31,6 +31,8 @@ mod diagnostics;
 #[allow(dead_code, reason = "shared with the fuzzer in fuzz/")]
 #[path = "../../../base/protocol/tests/fuzz/enemy.rs"]
 mod enemy;
+#[path = "cluster/everyday.rs"]
+mod everyday;
 #[allow(dead_code, reason = "shared with the parser tests")]
 #[path = "../../../base/protocol/tests/golden/files.rs"]
 mod files;

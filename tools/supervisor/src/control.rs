@@ -38,7 +38,7 @@ const TIMEOUT_MS_MAX: u64 = 3_600_000;
 type Shared = State<Arc<Supervisor>>;
 type Reply = Result<JsonReply, SupervisorError>;
 
-fn routes() -> [(&'static str, MethodRouter<Arc<Supervisor>>); 15] {
+fn routes() -> [(&'static str, MethodRouter<Arc<Supervisor>>); 16] {
     [
         ("/v1/cluster", get(describe_cluster)),
         ("/v1/ready", get(wait_until_ready)),
@@ -48,6 +48,7 @@ fn routes() -> [(&'static str, MethodRouter<Arc<Supervisor>>); 15] {
         ("/v1/nodes", post(add_broker)),
         ("/v1/nodes/{selector}", get(select_nodes)),
         ("/v1/nodes/{selector}/{fault}", post(inject_node_fault)),
+        ("/v1/nodes/{selector}/slow-link", post(slow_down_links)),
         ("/v1/heal", post(heal)),
         ("/v1/reset", post(reset)),
         ("/v1/groups/{group}/expire", post(expire_members)),
@@ -276,6 +277,28 @@ async fn inject_node_fault(
     let fault = NodeFault::parse(&fault).map_err(|message| SupervisorError::invalid("fault", message))?;
     let nodes = supervisor.select(&selector, &context).await?;
     supervisor.inject(fault, &nodes).await?;
+    Ok(JsonReply(json!({"nodes": nodes})))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SlowLinkBody {
+    other: Option<String>,
+    delay_ms: u64,
+}
+
+async fn slow_down_links(
+    State(supervisor): Shared,
+    Segments(selector): Segments<String>,
+    Parameters(context): Parameters<SelectorContext>,
+    JsonBody(body): JsonBody<SlowLinkBody>,
+) -> Reply {
+    let nodes = supervisor.select(&selector, &context).await?;
+    let others = match &body.other {
+        Some(other) => supervisor.select(other, &context).await?,
+        None => Vec::new(),
+    };
+    supervisor.slow_down(&nodes, &others, body.delay_ms)?;
     Ok(JsonReply(json!({"nodes": nodes})))
 }
 

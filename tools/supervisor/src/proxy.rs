@@ -13,7 +13,7 @@ mod log;
 mod nodes;
 
 pub use faults::{FaultStatus, RequestFault, RequestFaults};
-pub use links::{CLIENTS, Link, LinkFault, NetworkFaults, links};
+pub use links::{CLIENTS, Link, LinkFault, NetworkFaults, SlowLink, links};
 pub use log::{RecordedRequest, RequestFilter, RequestLog};
 
 use crate::{ExternalListener, LocalNode, SupervisorError};

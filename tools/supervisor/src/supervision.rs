@@ -181,6 +181,7 @@ impl Supervisor {
             "schema_registry_url_file": text(cluster.folder().join(schema_registry::URL_FILE)),
             "security_protocol": cluster.security().flags.protocol().name(),
             "nodes": nodes.collect::<Vec<_>>(),
+            "slow_links": self.proxy.as_ref().map(|proxy| proxy.network.slow_links()).unwrap_or_default(),
         })
     }
 

@@ -16,9 +16,9 @@ const OTHER_VALUES: [(&str, &str); 3] = [
     ("gregor mirror", "--topic <REGEX>"),
 ];
 
-/// The letters that stand for several options, as they do in rpk. `-n` is also how `tail` asks for a number.
-const SHARED_LETTERS: [(char, &[&str]); 2] =
-    [('n', &["brokers", "lines", "max-records"]), ('p', &["partition", "partitions"])];
+/// The letters that stand for several options, as they do in rpk. `tail` has `-n` for a number, and `-f` to follow.
+const SHARED_LETTERS: [(char, &[&str]); 3] =
+    [('f', &["follow", "format"]), ('n', &["brokers", "lines", "max-records"]), ('p', &["partition", "partitions"])];
 
 /// Names that suggest themselves for an option, each with what to write instead.
 const REFUSED_OPTIONS: [(&str, &str); 5] = [
@@ -118,7 +118,9 @@ fn letters_with_different_options(root: &Command) -> Vec<String> {
 fn misnamed_options(root: &Command) -> Vec<String> {
     let mut problems = Vec::new();
     for (command, long, option) in all_options(root) {
-        if let Some((_, advice)) = REFUSED_OPTIONS.iter().find(|(refused, _)| *refused == long) {
+        // kcat and rpk call a format string so, which is not the choice of an output format.
+        let is_template = long == "format" && value_names(option) == ["TEMPLATE"];
+        if let Some((_, advice)) = REFUSED_OPTIONS.iter().find(|(refused, _)| *refused == long && !is_template) {
             problems.push(format!("`{command}` has --{long}: {advice}"));
         }
 

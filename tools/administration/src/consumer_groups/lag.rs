@@ -87,6 +87,20 @@ impl PartitionLag {
         }
     }
 
+    /// Returns the offset of the first unread record that the log can still have.
+    pub fn first_readable(&self) -> Option<Offset> {
+        self.first_unread().map(|first| self.log_start.map_or(first, |start| first.max(start)))
+    }
+
+    /// Returns the lag of a group, unless that of one of its partitions is unknown, or none has one. A partition in
+    /// which the group is ahead adds nothing.
+    pub fn total(rows: &[Self]) -> Option<i64> {
+        if rows.iter().any(|row| row.log_end.is_none() || row.failure().is_some()) {
+            return None;
+        }
+        rows.iter().filter_map(|row| Some(row.lag()?.max(0))).reduce(i64::saturating_add)
+    }
+
     /// Returns the log end offset minus [`Self::first_unread`]. The lag is negative if the log lost records or its
     /// topic was recreated. For a share group, finished records do not count.
     pub fn lag(&self) -> Option<i64> {
@@ -147,7 +161,7 @@ impl ConsumerGroupService {
         let mut unread_ages = SortedMap::new();
         let mut unread = SortedMap::new();
         for row in rows {
-            let (Some(first), Some(end)) = (row.first_unread(), row.log_end) else { continue };
+            let (Some(first), Some(end)) = (row.first_readable(), row.log_end) else { continue };
             if row.lag() == Some(0) {
                 unread_ages.insert(row.partition.clone(), Duration::ZERO);
             } else if first < end {

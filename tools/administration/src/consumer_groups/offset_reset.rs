@@ -4,7 +4,7 @@
 //! (`GroupOffsetsResetter`). For a share group, the start offset takes the place of the committed one.
 
 use super::{ConsumerGroupService, GroupKind, GroupOffsets, ResetScope, TopicScope};
-use crate::shell;
+use crate::{changes::ChangeFailure, shell, text::some_of};
 use client::{
     ClientError, OffsetAndMetadata, PartitionName, admin::GroupState, consumer::group::offset_commit::OffsetMap,
 };
@@ -111,12 +111,12 @@ pub enum ResetError {
     /// The partition has no committed offset to shift.
     #[error("{0}: the group has no committed offset to shift: specify an offset with --to-offset")]
     NoOffsetToShift(PartitionName),
-    /// The coordinator rejected the offset commit for a partition.
-    #[error("{partition}: {error}")]
-    CommitRejected {
-        /// The partition whose commit was rejected.
-        partition: PartitionName,
-        /// The coordinator's error.
+    /// The commit of the new offsets has failed, for all partitions or for some.
+    #[error("{failure}")]
+    CommitFailed {
+        /// What has become of the offsets.
+        failure: ChangeFailure,
+        /// The first error.
         error: ClientError,
     },
     /// A request to the cluster failed.
@@ -292,8 +292,8 @@ impl ConsumerGroupService {
     /// Commits the offsets of a reset plan.
     ///
     /// # Errors
-    /// Returns [`ResetError::HasMembers`] if a member joined in the meantime. Otherwise returns the first partition
-    /// error, or the error of the request to the coordinator.
+    /// Returns [`ResetError::HasMembers`] if a member joined in the meantime. Otherwise says which offsets
+    /// have changed.
     pub async fn commit_plan(&self, group: &str, kind: GroupKind, plan: &[PartitionReset]) -> Result<(), ResetError> {
         let committed =
             |new_offset: Offset| OffsetAndMetadata { offset: new_offset, leader_epoch: None, metadata: String::new() };
@@ -308,14 +308,23 @@ impl ConsumerGroupService {
         if outcomes.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::NonEmptyGroup)) {
             self.check_empty(group, Some(kind)).await?;
         }
-        for (partition, outcome) in outcomes? {
-            let Err(error) = outcome else { continue };
-            if error.code() == Some(ErrorCode::UnknownMemberId) {
-                self.check_empty(group, Some(kind)).await?;
+        let outcomes = outcomes.map_err(|error| ResetError::CommitFailed { failure: error.clone().into(), error })?;
+        let Some(error) = outcomes.values().find_map(|outcome| outcome.clone().err()) else { return Ok(()) };
+
+        let mut reset = Vec::new();
+        let mut failed = Vec::new();
+        for (partition, outcome) in outcomes {
+            match outcome {
+                Ok(()) => reset.push(partition),
+                Err(error) => failed.push((partition.to_string(), error.into())),
             }
-            return Err(ResetError::CommitRejected { partition, error });
         }
-        Ok(())
+        if reset.is_empty() && error.code() == Some(ErrorCode::UnknownMemberId) {
+            self.check_empty(group, Some(kind)).await?;
+        }
+        let done = (!reset.is_empty()).then(|| format!("reset the offsets of {}", some_of(&reset)));
+        let failure = ChangeFailure::of_parts(done, &failed).expect("a partition has failed");
+        Err(ResetError::CommitFailed { failure, error })
     }
 }
 

@@ -36,23 +36,10 @@ pub struct ThrottleRate(pub Option<u64>);
 
 /// Parses a rate such as `50MB`, `50MB/s` or `none`.
 pub fn parse_rate(text: &str) -> Result<ThrottleRate, String> {
-    const UNITS: [(&str, u64); 8] = [
-        ("", 1),
-        ("B", 1),
-        ("KB", 1_000),
-        ("MB", 1_000_000),
-        ("GB", 1_000_000_000),
-        ("KiB", 1 << 10),
-        ("MiB", 1 << 20),
-        ("GiB", 1 << 30),
-    ];
     if text == "none" {
         return Ok(ThrottleRate(None));
     }
-    let amount = text.strip_suffix("/s").unwrap_or(text);
-    let (digits, unit) = amount.split_at(amount.find(|c: char| !c.is_ascii_digit()).unwrap_or(amount.len()));
-    let factor = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit.trim())).map(|(_, factor)| *factor);
-    let rate = digits.parse::<u64>().ok().zip(factor).and_then(|(number, factor)| number.checked_mul(factor));
+    let rate = crate::text::parse_bytes(text.strip_suffix("/s").unwrap_or(text));
     let rate = rate.filter(|rate| *rate > 0 && i64::try_from(*rate).is_ok());
     rate.map(|rate| ThrottleRate(Some(rate)))
         .ok_or_else(|| "expected bytes per second, such as 500KB or 50MB, or none".to_owned())
@@ -291,9 +278,9 @@ mod tests {
 
     #[test]
     fn rate_parses_units_and_rejects_zero_and_overflow() {
-        let rates = ["700", "50MB/s", "2 kib", "none"].map(|text| parse_rate(text).unwrap().0);
-        assert_eq!(rates, [Some(700), Some(50_000_000), Some(2048), None]);
-        for text in ["", "0", "MB", "1.5MB", "-1", "10Mbit", "9223372036854775808"] {
+        let rates = ["700", "50MB/s", "2 kib", "1.5MB", "none"].map(|text| parse_rate(text).unwrap().0);
+        assert_eq!(rates, [Some(700), Some(50_000_000), Some(2048), Some(1_500_000), None]);
+        for text in ["", "0", "MB", "1.5", "-1", "10Mbit", "9223372036854775808"] {
             assert!(parse_rate(text).is_err(), "{text}");
         }
     }

@@ -1,30 +1,23 @@
-//! Pure. The regular expression of jq's `test`. Unlike that of a text search it reads symbols and not bytes, so `.` and
-//! `\w` match `ü`.
+//! Pure. The regular expression of jq's `test`. It reads symbols and not bytes, so `.` and `\w` match `ü`.
 
 use super::text_search::invalid_regex;
 use regex::{Regex, RegexBuilder};
-use regex_syntax::hir::{Hir, HirKind, Look};
+use regex_syntax::{
+    ParserBuilder,
+    hir::{Hir, HirKind, Look},
+};
 
 /// The most bytes of a pattern, and the most steps. At worst, the time for each symbol grows with the steps.
 const LENGTH_MAX: usize = 1_000;
 /// The most memory that a compiled pattern may take. Each `\w` takes 50 KB.
-const REGEX_BYTES_MAX: usize = 4 << 20;
+pub(super) const REGEX_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Clone, Debug)]
 pub(super) struct StringPattern(Regex);
 
 impl StringPattern {
     pub(super) fn new(pattern: &str, ignores_case: bool) -> Result<Self, String> {
-        let too_long =
-            || "invalid regular expression: it is too long: write less, or `+` instead of a count".to_owned();
-        if pattern.len() > LENGTH_MAX {
-            return Err(too_long());
-        }
-
-        let tree = regex_syntax::parse(pattern).map_err(|error| invalid_regex(pattern, &error))?;
-        if steps(&tree) > LENGTH_MAX {
-            return Err(too_long());
-        }
+        let tree = check_size(pattern)?;
         // jq reads these as plain symbols.
         let anchors = tree.properties().look_set();
         if anchors.contains(Look::WordStartUnicode) || anchors.contains(Look::WordEndUnicode) {
@@ -32,13 +25,30 @@ impl StringPattern {
         }
 
         let built = RegexBuilder::new(pattern).case_insensitive(ignores_case).size_limit(REGEX_BYTES_MAX).build();
-        built.map(Self).map_err(|_| too_long())
+        built.map(Self).map_err(|error| match error {
+            regex::Error::CompiledTooBig(_) => too_long(),
+            other => invalid_regex(pattern, &other),
+        })
     }
 
     pub(super) fn is_match(&self, text: &str) -> bool {
         // In jq, `$` also matches before a final line break.
         self.0.is_match(text) || text.strip_suffix('\n').is_some_and(|line| self.0.is_match(line))
     }
+}
+
+fn too_long() -> String {
+    "invalid regular expression: it is too long: write less, or `+` instead of a count".to_owned()
+}
+
+/// Parses a pattern, unless it would take too long for each symbol of a text.
+pub(super) fn check_size(pattern: &str) -> Result<Hir, String> {
+    if pattern.len() > LENGTH_MAX {
+        return Err(too_long());
+    }
+    let tree = ParserBuilder::new().utf8(false).build().parse(pattern);
+    let tree = tree.map_err(|error| invalid_regex(pattern, &error))?;
+    if steps(&tree) > LENGTH_MAX { Err(too_long()) } else { Ok(tree) }
 }
 
 /// Returns the length of a pattern with its counted repetitions written out. A class is one step, whatever its size.

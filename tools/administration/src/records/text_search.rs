@@ -3,15 +3,18 @@
 //! The same JSON can be stored in many ways, and the console shows it in yet another. So a text that can be a piece of
 //! JSON is found with any white space between its tokens, and `é` is also found as `\u00e9`. The text becomes a regular
 //! expression for that, which leaves the records as they are.
+//!
+//! A user's regular expression cannot be rewritten in that way. It is applied to the characters that the console shows,
+//! so `.` is one of them, however it is stored. Only in a part that is not UTF-8 does it read bytes.
 
+use super::string_pattern;
+use crate::schema_registry::unescape_json;
 use client::RecordHeader;
-use memchr::memmem::Finder;
+use memchr::memmem::{self, Finder};
 use regex::bytes::{Regex, RegexBuilder};
-use std::{fmt::Display, ops::Range};
+use std::{borrow::Cow, fmt::Display, ops::Range};
 
-/// The most memory that a compiled regular expression may take. At worst, the time for each byte grows with it.
-const REGEX_BYTES_MAX: usize = 32 << 10;
-/// The same for a plain text, which may be a whole record.
+/// The most memory that a compiled text may take, which may be a whole record.
 const TEXT_REGEX_BYTES_MAX: usize = 256 << 10;
 /// The symbols of JSON around which it allows white space, and a pattern for that space.
 const PUNCTUATION: [char; 6] = ['{', '}', '[', ']', ':', ','];
@@ -21,45 +24,69 @@ const SPACE: &str = r"[ \t\r\n]*";
 #[derive(Clone, Debug)]
 pub struct TextSearch {
     pattern: Pattern,
-    is_regex: bool,
     mentions_time: bool,
 }
 
 #[derive(Clone, Debug)]
 enum Pattern {
     Exact(Box<Finder<'static>>),
-    Regex(Regex),
+    /// A plain text, in all the forms in which it can be stored.
+    Forms(Regex),
+    /// A regular expression. It has no form for bytes if a class in it has characters outside ASCII.
+    Regex {
+        for_text: Regex,
+        for_bytes: Option<Regex>,
+    },
 }
 
 impl TextSearch {
-    /// Compiles a search for `text`. The classes of a regular expression, such as `\w`, are those of ASCII, and `.` is
-    /// any byte.
+    /// Compiles a search for `text`.
     ///
     /// # Errors
     /// One line that says why the regular expression is invalid, or that the text is too long.
     pub fn new(text: &str, is_regex: bool, ignores_case: bool) -> Result<Self, String> {
         let pattern = if is_regex { compile_regex(text, ignores_case)? } else { compile_text(text, ignores_case)? };
         let mentions_time = text.as_bytes().windows(3).any(|it| matches!(it, [b'0'..=b'9', b'-' | b':', b'0'..=b'9']));
-        Ok(Self { pattern, is_regex, mentions_time })
+        Ok(Self { pattern, mentions_time })
     }
 
-    /// Returns the position of the first match in `bytes`.
-    pub fn find(&self, bytes: &[u8]) -> Option<Range<usize>> {
-        match &self.pattern {
-            Pattern::Exact(finder) => finder.find(bytes).map(|start| start..start + finder.needle().len()),
-            Pattern::Regex(regex) => regex.find(bytes).map(|found| found.range()),
+    /// Returns whether stored bytes have a match.
+    pub fn is_match(&self, stored: &[u8]) -> bool {
+        match self.is_literal() {
+            true => self.find(stored).is_some(),
+            false => self.find(&unescaped(stored)).is_some(),
         }
+    }
+
+    /// Returns the text in which to show the first match in stored bytes, and its position there. The text has no
+    /// escapes of printable characters, unless the match is a piece of one.
+    pub fn locate<'a>(&self, stored: &'a [u8]) -> Option<(Cow<'a, [u8]>, Range<usize>)> {
+        let shown = unescaped(stored);
+        match self.find(&shown) {
+            Some(found) => Some((shown, found)),
+            None if self.is_literal() => Some((stored.into(), self.find(stored)?)),
+            None => None,
+        }
+    }
+
+    fn find(&self, bytes: &[u8]) -> Option<Range<usize>> {
+        let regex = match &self.pattern {
+            Pattern::Exact(finder) => return finder.find(bytes).map(|start| start..start + finder.needle().len()),
+            Pattern::Regex { for_bytes: Some(regex), .. } if str::from_utf8(bytes).is_err() => regex,
+            Pattern::Regex { for_text: regex, .. } | Pattern::Forms(regex) => regex,
+        };
+        regex.find(bytes).map(|found| found.range())
     }
 
     /// Returns whether the search is for a plain text. A record can then match only if the bytes of its whole batch
     /// do, whereas an anchor of a regular expression refers to one part of one record.
     pub fn is_literal(&self) -> bool {
-        !self.is_regex
+        !matches!(self.pattern, Pattern::Regex { .. })
     }
 
     /// Returns whether a record with these parts matches. A null part matches nothing.
     pub(super) fn matches(&self, key: Option<&[u8]>, value: Option<&[u8]>, headers: &[RecordHeader]) -> bool {
-        let has = |part: Option<&[u8]>| part.is_some_and(|bytes| self.find(bytes).is_some());
+        let has = |part: Option<&[u8]>| part.is_some_and(|bytes| self.is_match(bytes));
         has(value) || has(key) || headers.iter().any(|it| has(Some(it.key.as_bytes())) || has(it.value.as_deref()))
     }
 
@@ -69,11 +96,19 @@ impl TextSearch {
     }
 }
 
+fn unescaped(stored: &[u8]) -> Cow<'_, [u8]> {
+    match memmem::find(stored, br"\u").and_then(|_| str::from_utf8(stored).ok()) {
+        Some(text) => unescape_json(text).into_bytes().into(),
+        None => stored.into(),
+    }
+}
+
 fn compile_regex(text: &str, ignores_case: bool) -> Result<Pattern, String> {
+    string_pattern::check_size(text)?;
     let mut builder = RegexBuilder::new(text);
-    builder.unicode(false).dot_matches_new_line(true);
-    let built = builder.case_insensitive(ignores_case).size_limit(REGEX_BYTES_MAX).build();
-    built.map(Pattern::Regex).map_err(|error| invalid_regex(text, &error))
+    builder.dot_matches_new_line(true).case_insensitive(ignores_case).size_limit(string_pattern::REGEX_BYTES_MAX);
+    let for_text = builder.build().map_err(|error| invalid_regex(text, &error))?;
+    Ok(Pattern::Regex { for_text, for_bytes: builder.unicode(false).build().ok() })
 }
 
 /// Shortens an error of the parser, which draws the pattern over several lines, to one line.
@@ -98,7 +133,7 @@ fn compile_text(text: &str, ignores_case: bool) -> Result<Pattern, String> {
     }
 
     let built = RegexBuilder::new(&pattern).case_insensitive(ignores_case).size_limit(TEXT_REGEX_BYTES_MAX).build();
-    built.map(Pattern::Regex).map_err(|_| "the text to search for is too long: write a part of it".to_owned())
+    built.map(Pattern::Forms).map_err(|_| "the text to search for is too long: write a part of it".to_owned())
 }
 
 /// Returns the symbols of a text without the white space between tokens of JSON, and whether each is punctuation of
@@ -181,7 +216,7 @@ mod tests {
     use crate::schema_registry::indent_json;
 
     fn finds(text: &str, stored: &str) -> bool {
-        TextSearch::new(text, false, false).unwrap().find(stored.as_bytes()).is_some()
+        TextSearch::new(text, false, false).unwrap().is_match(stored.as_bytes())
     }
 
     #[test]
@@ -234,7 +269,22 @@ mod tests {
             assert!(finds("Müller 🙂", stored), "{stored}");
         }
         assert!(!finds("Müller", r"M\u00dcller"));
-        assert!(TextSearch::new("müller", false, true).unwrap().find(br"M\u00dcLLER").is_some());
+        assert!(TextSearch::new("müller", false, true).unwrap().is_match(br"M\u00dcLLER"));
+    }
+
+    #[test]
+    fn regular_expression_reads_the_characters_that_are_shown() {
+        let finds = |pattern, stored: &str| TextSearch::new(pattern, true, true).unwrap().is_match(stored.as_bytes());
+        for stored in [r#"{"n":"王小明 Ü"}"#, r#"{"n":"\u738b\u5c0f\u660e \u00dc"}"#] {
+            for pattern in ["王小明", "王.明", "[王李]小", r#""\w{3} ü""#] {
+                assert!(finds(pattern, stored), "{pattern} in {stored}");
+            }
+            for pattern in ["王...明", r"\d{3}", "[^王]小"] {
+                assert!(!finds(pattern, stored), "{pattern} in {stored}");
+            }
+        }
+        assert!(!finds("王", r"\\u738b"));
+        assert!(TextSearch::new(r"a.\xfe", true, false).unwrap().is_match(b"a\xff\xfe"));
     }
 
     #[test]

@@ -104,16 +104,25 @@ impl SchemaProposal {
         }
 
         let mut registrations = Vec::new();
+        let mut changed = Vec::new();
+        let with_changed = |error: RegistryError, changed: &[&String]| match changed {
+            [] => error,
+            subjects => error.after(&format!("registered a schema in {}", crate::text::some_of(subjects))),
+        };
         for (index, proposed) in self.schemas.iter().enumerate() {
             let subject = &proposed.subject;
             let references = proposed.all_references(&verdicts).expect("the imports were registered first");
             let is_new = verdicts[index].version.is_none();
             if is_new {
-                registry.register_text(subject, proposed.request(&references))?;
+                registry
+                    .register_text(subject, proposed.request(&references))
+                    .map_err(|it| with_changed(it, &changed))?;
+                changed.push(subject);
             }
 
             // Older registries respond to a registration with only the id.
-            let stored = registry.look_up(subject, proposed.request(&references))?;
+            let stored =
+                registry.look_up(subject, proposed.request(&references)).map_err(|it| with_changed(it, &changed))?;
             verdicts[index].version = Some(stored.version);
             registrations.push(SchemaRegistration {
                 subject: subject.clone(),

@@ -1,6 +1,6 @@
 //! The calls of Confluent's Schema Registry API, over HTTP or HTTPS, with basic authentication (RFC 7617).
 
-use crate::health::loopback_port;
+use crate::{changes::ChangeFailure, health::loopback_port};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use client::Uuid;
 use collections::SortedSet;
@@ -40,6 +40,25 @@ pub enum RegistryError {
     /// The registry has refused this request, or a schema is invalid.
     #[error("{0}")]
     Invalid(String),
+    /// A registration or a deletion has happened in part, or may have happened.
+    #[error("{0}")]
+    Incomplete(ChangeFailure),
+}
+
+impl RegistryError {
+    /// Adds what the earlier requests of the same change have done.
+    pub(super) fn after(self, done: &str) -> Self {
+        Self::Incomplete(ChangeFailure::partly_done(format!("{done}; then {self}")))
+    }
+}
+
+impl From<RegistryError> for ChangeFailure {
+    fn from(error: RegistryError) -> Self {
+        match error {
+            RegistryError::Incomplete(failure) => failure,
+            other => Self::not_done(other),
+        }
+    }
 }
 
 impl From<schemas::Error> for RegistryError {
@@ -97,7 +116,10 @@ impl fmt::Display for SchemaReference {
 #[derive(Clone, Copy)]
 enum Method<'a> {
     Get,
+    /// A POST that only asks.
     Post(&'a Value),
+    /// A POST that stores a schema.
+    Register(&'a Value),
     Delete,
 }
 
@@ -160,6 +182,15 @@ fn prepare<B>(request: RequestBuilder<B>, authorization: Option<&str>, timeout: 
     match authorization {
         Some(value) => request.header("Authorization", value),
         None => request,
+    }
+}
+
+/// Returns whether a request has failed before there was a connection to send it on.
+fn is_unsent(error: &ureq::Error) -> bool {
+    match error {
+        ureq::Error::Io(cause) => cause.kind() == std::io::ErrorKind::ConnectionRefused,
+        ureq::Error::Timeout(step) => matches!(step, ureq::Timeout::Resolve | ureq::Timeout::Connect),
+        other => matches!(other, ureq::Error::HostNotFound | ureq::Error::ConnectionFailed),
     }
 }
 
@@ -246,6 +277,8 @@ impl RegistryClient {
         what: &str,
         timeout: Duration,
     ) -> Result<T, RegistryError> {
+        let is_change = matches!(method, Method::Register(_) | Method::Delete);
+        let mut unconfirmed = None;
         let mut failure = None;
         for (url, authorization) in &self.servers {
             let address = format!("{url}{path}");
@@ -253,14 +286,20 @@ impl RegistryClient {
             let sent = match method {
                 Method::Delete => prepare(self.agent.delete(address), authorization, timeout).call(),
                 Method::Get => prepare(self.agent.get(address), authorization, timeout).call(),
-                Method::Post(body) => prepare(self.agent.post(address), authorization, timeout)
-                    .content_type(MEDIA_TYPE)
-                    .send(body.to_string()),
+                Method::Post(body) | Method::Register(body) => {
+                    prepare(self.agent.post(address), authorization, timeout)
+                        .content_type(MEDIA_TYPE)
+                        .send(body.to_string())
+                }
             };
             let received = sent.and_then(|mut response| {
                 let bytes = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX as u64).read_to_vec()?;
                 Ok((response.status().as_u16(), bytes))
             });
+            let may_have_acted = match &received {
+                Ok((status, _)) => *status >= 500,
+                Err(error) => !is_unsent(error),
+            };
             let result = match received {
                 Ok((200, bytes)) => serde_json::from_slice(&bytes).map_err(|_| {
                     RegistryError::Unavailable(format!("{url} does not respond as a schema registry: check the URL"))
@@ -272,11 +311,14 @@ impl RegistryClient {
                 }
             };
             match result {
+                Err(RegistryError::Unavailable(why) | RegistryError::Storage(why)) if is_change && may_have_acted => {
+                    unconfirmed = Some(RegistryError::Incomplete(ChangeFailure::unknown(why)));
+                }
                 Err(error @ (RegistryError::Unavailable(_) | RegistryError::Storage(_))) => failure = Some(error),
                 result => return result,
             }
         }
-        Err(failure.expect("a client has a URL"))
+        Err(unconfirmed.or(failure).expect("a client has a URL"))
     }
 
     fn get<T: DeserializeOwned>(&self, path: &str, what: &str) -> Result<T, RegistryError> {
@@ -363,7 +405,9 @@ impl RegistryClient {
         struct Registered {
             id: i32,
         }
-        let registered: Registered = self.post(&versions_path(subject), &json!(schema), subject)?;
+        let what = format!("schema for '{subject}'");
+        let registered: Registered =
+            self.call(Method::Register(&json!(schema)), &versions_path(subject), &what, self.timeout)?;
         Ok(registered.id)
     }
 
@@ -419,7 +463,11 @@ impl RegistryClient {
         // A permanent deletion must follow a soft one, which may have happened earlier.
         let mut deleted = send(&path)?;
         if is_permanent {
-            deleted = send(&format!("{path}?permanent=true"))?;
+            let is_soft_deleted = deleted.is_some();
+            deleted = send(&format!("{path}?permanent=true")).map_err(|error| match is_soft_deleted {
+                true => error.after(&format!("deleted {what}, but not permanently")),
+                false => error,
+            })?;
         }
         if deleted.is_none() {
             return Err(RegistryError::NotFound(what));

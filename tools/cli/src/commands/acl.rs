@@ -213,13 +213,13 @@ impl Command {
             }
             Self::Create(arguments) => {
                 let acls = arguments.bindings()?;
-                admin.create_acls(&acls).await?;
+                admin.create_acls(&acls).await.map_err(|error| CliError::of_change("the ACLs", error))?;
                 wait_for_brokers(admin, &arguments.resource, |found| acls.iter().all(|it| found.contains(it))).await;
                 acls.into_iter().collect()
             }
             Self::Delete(arguments) => {
                 let filters: Vec<AclFilter> = arguments.bindings()?.iter().map(exact_filter).collect();
-                let acls = admin.delete_acls(&filters).await?;
+                let acls = admin.delete_acls(&filters).await.map_err(|error| CliError::of_change("the ACLs", error))?;
                 if acls.is_empty() {
                     return Err(CliError::new("there is no such ACL: see `gregor acl list`"));
                 }

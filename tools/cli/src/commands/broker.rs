@@ -158,7 +158,7 @@ async fn unregister(
             Err(error) if error.code() == Some(ErrorCode::BrokerIdNotRegistered) => {
                 Err(survey.no_such_broker(id).into())
             }
-            Err(error) => Err(CliError::new(format!("broker {id}: {error}"))),
+            Err(error) => Err(CliError::of_change(format!("broker {id}"), error)),
         });
     }
     output::print_changes(format, outcomes)

@@ -3,6 +3,7 @@
 mod faults;
 mod logs;
 mod nodes;
+mod slow_link;
 pub(super) mod start;
 mod status;
 mod take_store;
@@ -56,6 +57,7 @@ enum Command {
     Logs(logs::LogsArgs),
     #[command(flatten)]
     Fault(faults::FaultCommand),
+    SlowLink(slow_link::SlowLinkArgs),
     /// End every fault, start the nodes that are down, and wait until all replicas are in sync
     Heal,
     /// Add a broker
@@ -104,6 +106,7 @@ impl ClusterArgs {
                 }
                 Command::Logs(logs) => logs.run(&open()?).await?,
                 Command::Fault(fault) => fault.run(&open()?).await?,
+                Command::SlowLink(slow) => slow.run(&open()?).await?,
                 Command::Heal => nodes::heal(&open()?).await?,
                 Command::Add { rack } => {
                     nodes::add(&nodes::open_locked(&existing()?).await?.0, rack.as_deref()).await?

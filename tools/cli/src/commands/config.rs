@@ -50,7 +50,7 @@ enum Command {
         after_help = "Examples:\n  gregor config set retention.ms=3600000 --topic orders\n  gregor config set log.retention.ms=86400000 --brokers-default\n  gregor config set errors.deadletterqueue.topic.name=dlq.jobs --group workers"
     )]
     Set {
-        /// Configs to set
+        /// Configs to set. A duration or a size can have a unit, as in retention.ms=7d or segment.bytes=1GiB
         #[arg(required = true, value_name = "KEY=VALUE")]
         configs: Vec<String>,
         #[command(flatten)]
@@ -190,9 +190,8 @@ async fn require(session: &Session, resource: &ConfigResource) -> Result<(), Cli
 }
 
 fn parse_change(text: &str) -> Result<(String, AlterConfigOp), CliError> {
-    let (key, value) =
-        text.split_once('=').ok_or_else(|| CliError::usage(format!("invalid config '{text}': expected KEY=VALUE")))?;
-    Ok((key.trim().to_owned(), AlterConfigOp::Set(value.trim().to_owned())))
+    let (key, value) = super::topic::pair(text).map_err(CliError::usage)?;
+    Ok((key, AlterConfigOp::Set(value)))
 }
 
 fn name(resource: &ConfigResource) -> String {
@@ -269,10 +268,9 @@ async fn alter(
     require(session, &resource).await?;
     let target = name(&resource);
     let object = json!({ "resource": target, "keys": changes.keys().collect::<Vec<_>>() });
-    let outcomes = session.admin.incremental_alter_configs(&SortedMap::from([(resource, changes)]), false).await?;
-    for outcome in outcomes.into_values() {
-        outcome.map_err(|error| CliError::new(format!("{target}: {error}")))?;
-    }
+    let outcomes = session.admin.incremental_alter_configs(&SortedMap::from([(resource, changes)]), false).await;
+    let outcome: Result<(), _> = outcomes.and_then(|outcomes| outcomes.into_values().collect());
+    outcome.map_err(|error| CliError::of_change(&target, error))?;
     output::print_changes(format, [Ok((format!("updated the configuration of {target}"), object))])
 }
 

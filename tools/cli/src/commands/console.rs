@@ -8,7 +8,10 @@ use crate::{
     registry_options::{self, RegistryOption},
     session::{AddressOrigin, ClusterTarget},
 };
-use administration::schema_registry::{RegistryClient, RegistryLocation};
+use administration::{
+    changes::ChangeFailure,
+    schema_registry::{RegistryClient, RegistryLocation},
+};
 use console::{ConsoleOptions, LocalControl, LocalObservation};
 use runtime::{
     net::Listener,
@@ -21,7 +24,7 @@ use std::{
     pin::Pin,
     process::ExitCode,
 };
-use supervisor::{ControlClient, LocalCluster, SupervisorError, cannot_listen, detached};
+use supervisor::{ControlClient, FailureKind, LocalCluster, SupervisorError, cannot_listen, detached};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -131,8 +134,19 @@ pub(super) async fn serve_development(
 struct LocalDirectory(PathBuf);
 
 impl LocalDirectory {
-    async fn supervisor(&self) -> Result<ControlClient, SupervisorError> {
-        detached::ensure_running(&LocalCluster::open(&self.0)?).await
+    async fn supervisor(&self) -> Result<ControlClient, ChangeFailure> {
+        let cluster = LocalCluster::open(&self.0).map_err(ChangeFailure::not_done)?;
+        detached::ensure_running(&cluster).await.map_err(ChangeFailure::not_done)
+    }
+}
+
+/// Takes the error of a call that changes the nodes.
+fn change_failure(error: SupervisorError) -> ChangeFailure {
+    match error.kind {
+        FailureKind::Invalid(_) | FailureKind::NotFound | FailureKind::Conflict => ChangeFailure::not_done(error),
+        // The supervisor acts first, and then waits for the effect.
+        FailureKind::TimedOut => ChangeFailure::partly_done(error),
+        FailureKind::Failed => ChangeFailure::unknown(error),
     }
 }
 
@@ -147,20 +161,20 @@ impl LocalControl for LocalDirectory {
                 nodes,
                 quorum,
                 racks,
+                pids: cluster.ids().into_iter().filter_map(|id| Some((id, cluster.latest_pid(id)?))).collect(),
+                stopped: cluster.ids().into_iter().filter(|id| cluster.was_stopped(*id)).collect(),
                 directory: self.0.display().to_string(),
                 has_proxy: cluster.has_proxy(),
             })
         })
     }
 
-    fn inject(&self, fault: NodeFault, node: i32) -> BoxFuture<'_, Result<(), String>> {
-        let inject = async move { self.supervisor().await?.inject(fault, &[node]).await };
-        Box::pin(async { inject.await.map_err(|error| error.to_string()) })
+    fn inject(&self, fault: NodeFault, node: i32) -> BoxFuture<'_, Result<(), ChangeFailure>> {
+        Box::pin(async move { self.supervisor().await?.inject(fault, &[node]).await.map_err(change_failure) })
     }
 
-    fn heal(&self) -> BoxFuture<'_, Result<(), String>> {
-        let heal = async { self.supervisor().await?.heal().await };
-        Box::pin(async { heal.await.map_err(|error| error.to_string()) })
+    fn heal(&self) -> BoxFuture<'_, Result<(), ChangeFailure>> {
+        Box::pin(async { self.supervisor().await?.heal().await.map_err(change_failure) })
     }
 
     fn spec(&self) -> Result<ClusterSpec, String> {

@@ -1,6 +1,7 @@
-//! `gregor consume`: a console consumer that prints the records of a topic, alone or as a member of a group.
+//! `gregor consume`: a console consumer that prints the records of topics, alone or as a member of a group.
 
 mod held_back;
+mod offsets;
 mod printer;
 mod share_group;
 mod stalls;
@@ -14,7 +15,7 @@ use crate::{
     session::{Access, Activity, Dependency, PendingWork, Session},
 };
 use administration::{
-    records::{FieldFilter, RecordFilter, TextSearch},
+    records::{FieldFilter, RecordFilter, RecordTemplate, TextSearch},
     shell,
 };
 use client::{
@@ -27,13 +28,13 @@ use client::{
     },
 };
 use collections::{SortedMap, SortedSet};
+use futures_util::future::LocalBoxFuture;
 use held_back::HeldBackRecords;
 use printer::RecordPrinter;
 use protocol::ids::{Offset, PartitionIndex, WallMillis};
 use runtime::task::{self, block_on_real};
 use stalls::StallReporter;
 use std::{
-    io::IsTerminal,
     process::ExitCode,
     sync::{
         Arc,
@@ -51,22 +52,24 @@ const JOINING_CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
 /// An offset for each partition.
 type Offsets = SortedMap<PartitionName, Offset>;
 
-/// Consume a topic and print its records
+/// Consume topics and print their records
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders --from-offset -5 --exit --verbose\n  gregor consume orders --from-time 10m\n  gregor consume orders -p 0 -o json\n  gregor consume orders --from-beginning --exit --grep A-1042\n  gregor consume orders --from-beginning --exit --filter '.value.status == \"FAILED\"'\n  gregor consume orders --isolation read_uncommitted\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer\n  gregor consume jobs --share-group workers"
+    after_help = "Examples:\n  gregor consume orders --from-beginning -n 10\n  gregor consume orders --from-offset -5 --exit --verbose\n  gregor consume orders --from-time 10m\n  gregor consume orders --from-time 2h --to-time 1h\n  gregor consume orders payments -f '%t-%p@%o %k: %s\\n'\n  gregor consume orders -p 0 -o json\n  gregor consume orders --from-beginning --exit --grep A-1042\n  gregor consume orders --from-beginning --exit --filter '.value.status == \"FAILED\"'\n  gregor consume orders --isolation read_uncommitted\n  gregor consume orders --group billing\n  gregor consume orders --group billing --protocol consumer\n  gregor consume jobs --share-group workers"
 )]
 pub struct ConsumeArgs {
     #[command(flatten)]
     bootstrap: BootstrapArgs,
-    /// Topic to consume
-    topic: String,
-    /// Consume only this partition
+    /// Topics to consume
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Consume only this partition of each topic
     #[arg(long, short)]
     partition: Option<i32>,
     /// Join this consumer group: resume from its committed offsets, and commit the records that are printed
     ///
-    /// It cannot be used with --partition, --from-offset, --from-time, --grep, --filter or --exit.
+    /// It cannot be used with --partition, --from-offset, --from-time, --to-offset, --to-time, --grep, --filter or
+    /// --exit.
     #[arg(long, short, conflicts_with = "partition")]
     group: Option<String>,
     /// Group protocol (group.protocol); use the same one for all members of a group
@@ -94,6 +97,15 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "TIME", value_parser = administration::times::parse)]
     #[arg(conflicts_with_all = ["from_beginning", "group"])]
     from_time: Option<WallMillis>,
+    /// End each partition before this offset, or at its current end, and then exit. Without a start, it implies
+    /// --from-beginning
+    #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
+    #[arg(conflicts_with_all = ["group", "share_group", "to_time"])]
+    to_offset: Option<i64>,
+    /// Like --to-offset, with each partition's first record at or after this time
+    #[arg(long, value_name = "TIME", value_parser = administration::times::parse)]
+    #[arg(conflicts_with_all = ["group", "share_group"])]
+    to_time: Option<WallMillis>,
     /// Which records of transactions to print (isolation.level; default: read_committed)
     #[arg(long, value_enum)]
     isolation: Option<IsolationArg>,
@@ -130,6 +142,15 @@ pub struct ConsumeArgs {
     /// Also print each record's partition, offset, timestamp and headers, and in a share group its delivery count
     #[arg(long, short)]
     verbose: bool,
+    /// Print each record with this format string, as kcat and rpk do: '%t-%p@%o %k: %s\n'
+    ///
+    /// The fields are %s or %v (value), %k (key), %S or %V and %K (their lengths, -1 for null), %t (topic), %p
+    /// (partition), %o (offset), %T or %d (timestamp in milliseconds), %e (leader epoch), %h (headers) and %H (their
+    /// number). After a key or a value, {hex} or {base64} encodes its stored bytes. The escapes are \n, \r, \t, \\, \xNN,
+    /// %%, %{ and %}.
+    #[arg(long, short, value_name = "TEMPLATE", value_parser = RecordTemplate::parse, allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["key_separator", "verbose", "output"])]
+    format: Option<RecordTemplate>,
     /// Print and search the stored bytes, instead of decoding Avro, Protobuf and JSON Schema to JSON
     #[arg(long, conflicts_with = "schema_registry")]
     raw: bool,
@@ -198,6 +219,10 @@ fn can_fetch(session: &Session, consumer: &Consumer) -> bool {
     consumer.assignment().iter().all(|tp| consumer.position(tp).is_some() && has_connection(session, tp))
 }
 
+fn partition_of(record: &ConsumerRecord) -> PartitionName {
+    PartitionName { topic: record.topic.clone(), partition: record.partition }
+}
+
 fn has_connection(session: &Session, tp: &PartitionName) -> bool {
     let connection = |leader: Leader| session.cluster.open_connection(leader.broker, ConnectionPurpose::Fetch);
     session.cluster.leader(tp).and_then(connection).is_some()
@@ -238,8 +263,14 @@ async fn poll_and_reset(consumer: &Consumer, timeout: Duration) -> Result<Vec<Co
 
 impl ConsumeArgs {
     /// Runs the consumer. A closed output pipe ends it successfully.
-    pub fn run(self) -> Result<ExitCode, CliError> {
+    pub fn run(mut self) -> Result<ExitCode, CliError> {
         self.check_share_options()?;
+        self.check_range()?;
+        self.topics = SortedSet::from_iter(self.topics).into_iter().collect();
+        if self.has_end() {
+            self.exit = true;
+            self.from_beginning = self.from_offset.is_none() && self.from_time.is_none();
+        }
         if self.exit && self.group.is_some() {
             return Err(CliError::usage(
                 "--exit does not apply to a member of a group, whose partitions can change: stop it with \
@@ -255,7 +286,9 @@ impl ConsumeArgs {
             let is_member = self.group.is_some() || self.share_group.is_some();
             let session = self.bootstrap.connect(Intent::change_if(is_member)).await?;
             let partition = self.partition.map(PartitionIndex);
-            session.watch(self.dependency(), session.require_topic(&self.topic, partition)).await?;
+            for topic in &self.topics {
+                session.watch(self.dependency(topic), session.require_topic(topic, partition)).await?;
+            }
             match (&self.group, &self.share_group) {
                 (_, Some(group)) => Box::pin(self.consume_in_share_group(&session, group)).await,
                 (Some(group), None) => Box::pin(self.consume_in_group(&session, group)).await,
@@ -274,8 +307,22 @@ impl ConsumeArgs {
         Ok(RecordFilter::new(text, fields))
     }
 
-    fn dependency(&self) -> Dependency {
-        Dependency::Read(self.topic.clone(), self.partition.map(PartitionIndex))
+    fn dependency(&self, topic: &str) -> Dependency {
+        Dependency::Read(topic.to_owned(), self.partition.map(PartitionIndex))
+    }
+
+    /// Runs `work` under [`Session::watch_stream`] for the leaders of each topic.
+    fn watch_leaders<'a, T: 'a>(
+        &self,
+        session: &'a Session,
+        fetching: &'a Activity,
+        work: impl Future<Output = Result<T, CliError>> + 'a,
+    ) -> LocalBoxFuture<'a, Result<T, CliError>> {
+        let mut work: LocalBoxFuture<'a, _> = Box::pin(work);
+        for dependency in self.topics.iter().map(|topic| self.dependency(topic)) {
+            work = Box::pin(async move { session.watch_stream(&dependency, fetching, work).await });
+        }
+        work
     }
 
     fn isolation_level(&self) -> IsolationLevel {
@@ -292,9 +339,10 @@ impl ConsumeArgs {
     /// Consumes as a group member until the record limit or a termination signal. Commits offsets only after the
     /// records are flushed to the output.
     async fn consume_in_group(&self, session: &Session, group: &str) -> Result<(), CliError> {
-        session
-            .watch(self.dependency(), async { Ok(session.cluster.topic(&self.topic, session.timeout).await?) })
-            .await?;
+        for topic in &self.topics {
+            let lookup = async { Ok(session.cluster.topic(topic, session.timeout).await?) };
+            session.watch(self.dependency(topic), lookup).await?;
+        }
         let reset = if self.from_beginning { OffsetResetStrategy::Earliest } else { OffsetResetStrategy::Latest };
         let protocol = match self.protocol {
             GroupProtocolArg::Classic => GroupProtocol::Classic(ClassicProtocol::default()),
@@ -305,11 +353,10 @@ impl ConsumeArgs {
         let consumer = Consumer::new(session.cluster.clone(), options);
         let member = Arc::new(Membership::default());
         let fetching = Activity::default();
-        let dependency = self.dependency();
         consumer.set_rebalance_listener(member.clone())?;
-        consumer.subscribe([&*self.topic])?;
+        consumer.subscribe(self.topics.iter().map(String::as_str))?;
         let work = self.print_and_commit(session, &consumer, &member, &fetching);
-        let work = session.watch_stream(&dependency, &fetching, work);
+        let work = self.watch_leaders(session, &fetching, work);
         let coordinator = Dependency::Groups(vec![group.to_owned()], Access::Read);
         let result = runtime::select! {
             result = session.watch_stream(&coordinator, &member.joining, work) => result,
@@ -356,17 +403,22 @@ impl ConsumeArgs {
     async fn consume(&self, session: &Session, filter: Option<&RecordFilter>) -> Result<(), CliError> {
         let options = ConsumerOptions { auto_offset_reset: None, ..self.options() };
         let consumer = Consumer::new(session.cluster.clone(), options);
-        let (from, mut ends) = session.watch(self.dependency(), self.find_offsets(session, &consumer)).await?;
+        let offsets::ReadRanges { from, mut ends, limits } = Box::pin(self.find_ranges(session, &consumer)).await?;
         let mut held_back = HeldBackRecords::new(session, self.isolation_level());
         if let Some(held_back) = held_back.as_mut().filter(|_| self.exit) {
-            let settling = async { Ok(Box::pin(held_back.settled_ends(&from)).await?) };
-            ends = session.watch(self.dependency(), settling).await?;
+            let lookup = Activity::default();
+            let _pending = lookup.begin();
+            let settling = async { Ok(Box::pin(held_back.settled_ends(&from, &limits)).await?) };
+            ends = self.watch_leaders(session, &lookup, settling).await?;
+        }
+        for (partition, end) in &mut ends {
+            *end = limits.get(partition).map_or(*end, |limit| (*end).min(*limit));
         }
         consumer.assign(from.keys().cloned());
         for (partition, offset) in &from {
             consumer.seek(partition, *offset);
         }
-        ends.retain(|partition, end| from.get(partition).is_some_and(|from| from < end));
+        self.drop_finished(&consumer, &mut ends);
         let mut remaining = self.max_records.unwrap_or(u64::MAX);
         let mut printer = RecordPrinter::new(self, session, filter)?;
         let fetching = Activity::default();
@@ -385,15 +437,15 @@ impl ConsumeArgs {
                 if let Some(time) = self.from_time {
                     // A partition may get older records before its first one of that time.
                     records.retain(|record| {
-                        started.contains(&record.partition)
-                            || record.timestamp >= time && started.insert(record.partition)
+                        let tp = partition_of(record);
+                        started.contains(&tp) || record.timestamp >= time && started.insert(tp)
                     });
                 }
+                if self.has_end() {
+                    records.retain(|record| ends.get(&partition_of(record)).is_some_and(|end| record.offset < *end));
+                }
                 remaining -= printer.print(&records, remaining)?;
-                // The position also moves past transaction markers, aborted records and emptied batches.
-                ends.retain(|partition, end| {
-                    consumer.position(partition).is_none_or(|position| position.offset < *end)
-                });
+                self.drop_finished(&consumer, &mut ends);
                 if let Some(held_back) = held_back.as_mut().filter(|_| !self.exit) {
                     Box::pin(held_back.check(&consumer)).await;
                 }
@@ -403,43 +455,18 @@ impl ConsumeArgs {
             }
             printer.finish()
         };
-        session.watch_stream(&self.dependency(), &fetching, work).await
+        self.watch_leaders(session, &fetching, work).await
     }
 
-    /// Returns the offset at which each partition starts to be read, and its current end.
-    async fn find_offsets(&self, session: &Session, consumer: &Consumer) -> Result<(Offsets, Offsets), CliError> {
-        let topic = &self.topic;
-        let timeout = session.timeout;
-        let indexes: Vec<PartitionIndex> = match self.partition {
-            Some(index) => vec![PartitionIndex(index)],
-            None => session.cluster.topic(topic, timeout).await?.partitions.keys().copied().collect(),
-        };
-        let partitions: Vec<PartitionName> =
-            indexes.into_iter().map(|index| PartitionName::new(topic, index)).collect();
-        let starts = consumer.beginning_offsets(&partitions, timeout).await?;
-        let ends = consumer.end_offsets(&partitions, timeout).await?;
-        let mut from = if self.from_beginning { starts.clone() } else { ends.clone() };
-        // With read_committed, the log continues beyond `ends`, and lookups stop at the first open transaction.
-        let uncommitted = Consumer::new(session.cluster.clone(), ConsumerOptions::default());
-        if self.from_time.is_some() || self.from_offset.is_some_and(|wanted| wanted >= 0) {
-            from = uncommitted.end_offsets(&partitions, timeout).await?;
-        }
-        if let Some(time) = self.from_time {
-            let found =
-                uncommitted.offsets_for_times(partitions.into_iter().map(|tp| (tp, time)).collect(), timeout).await?;
-            from.extend(found.into_iter().filter_map(|(partition, found)| Some((partition, found?.offset))));
-        } else if let Some(wanted) = self.from_offset {
-            for (partition, offset) in &mut from {
-                let start = starts.get(partition).copied().unwrap_or(Offset::ZERO);
-                let end = *offset;
-                *offset = Offset(if wanted < 0 { end.0.saturating_add(wanted) } else { wanted }).max(start).min(end);
-                if wanted >= 0 && offset.0 != wanted && ends.len() == 1 {
-                    eprintln!("gregor: offset {wanted} is outside the log of {partition}: starting at offset {offset}");
-                }
+    /// Removes the partitions that have reached their end. The position also moves past transaction markers, aborted
+    /// records and emptied batches.
+    fn drop_finished(&self, consumer: &Consumer, ends: &mut Offsets) {
+        ends.retain(|partition, end| {
+            let has_more = consumer.position(partition).is_none_or(|position| position.offset < *end);
+            if !has_more && self.has_end() {
+                consumer.pause(partition);
             }
-        } else if !self.from_beginning && starts != ends && std::io::stderr().is_terminal() {
-            eprintln!("gregor: only new records are printed: add --from-beginning for those that {topic} already has");
-        }
-        Ok((from, ends))
+            has_more
+        });
     }
 }

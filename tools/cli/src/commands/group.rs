@@ -7,20 +7,26 @@ mod reset;
 use super::{BootstrapArgs, Intent};
 use crate::{
     output::{self, CliError, OutputFormat},
-    session::{Access, Dependency, did_you_mean},
+    session::{Access, Dependency, Session, did_you_mean},
 };
-use administration::consumer_groups::{ConsumerGroupService, GroupKind, TopicScope};
-use administration::shell;
+use administration::{
+    changes::explain,
+    consumer_groups::{ConsumerGroupService, GroupKind, PartitionLag, TopicScope},
+    shell,
+};
 use clap::Subcommand;
 use client::{
     PartitionName,
     admin::{GroupState, GroupType},
 };
-use collections::SortedSet;
+use collections::{SortedMap, SortedSet};
 use protocol::error_code::ErrorCode;
 use runtime::task::block_on_real;
 use serde_json::{Value, json};
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
+
+/// The time that each request for the lag may add to the list of groups.
+const LAG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// List, describe and delete consumer and share groups, and reset their offsets
 #[derive(clap::Args)]
@@ -39,7 +45,10 @@ pub struct GroupArgs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// List groups with their type, protocol type and state
+    /// List groups with their type, protocol type, state and lag
+    ///
+    /// LAG is the sum of the lags that `describe` shows. A dash means that the group has no offsets, or that the lag in
+    /// one of its partitions is unknown.
     #[command(
         after_help = "Examples:\n  gregor group list\n  gregor group list --state stable --type consumer -o json"
     )]
@@ -101,10 +110,15 @@ impl GroupArgs {
             let session = self.bootstrap.connect(self.command.intent()).await?;
             let groups = ConsumerGroupService::new(session.options(), session.timeout);
             let format = self.output;
+            if let Command::Describe(describe) = &self.command
+                && let Some(interval) = describe.watch
+            {
+                return Box::pin(describe.repeat(&session, &groups, format, interval)).await;
+            }
             let dependency = self.command.dependency();
             let work = async {
                 match self.command {
-                    Command::List { state, types } => list(&groups, state, types, format).await,
+                    Command::List { state, types } => list(&session, &groups, state, types, format).await,
                     Command::Describe(describe) => Box::pin(describe.run(&groups, format)).await,
                     Command::ResetOffsets(reset) => Box::pin(reset.run(&session, &groups, format)).await,
                     Command::Delete { names } => delete(&groups, names, format).await,
@@ -139,25 +153,48 @@ impl Command {
     }
 }
 
+/// Returns the lag of those groups for which it is known, and says on standard error why it is not for the others.
+async fn total_lags(session: &Session, names: SortedSet<String>) -> SortedMap<String, i64> {
+    let groups = ConsumerGroupService::new(session.options(), LAG_TIMEOUT);
+    let mut described = SortedMap::new();
+    for (name, outcome) in Box::pin(groups.admin.describe_groups(&names)).await {
+        match outcome {
+            Ok(description) => drop(described.insert(name, description)),
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {}
+            Err(error) => eprintln!("gregor: the lag of group {name} is unknown: {}", explain(&error)),
+        }
+    }
+    let lags = Box::pin(groups.lags(&described)).await.unwrap_or_else(|error| {
+        eprintln!("gregor: the lag is unknown: {}", explain(&error));
+        SortedMap::new()
+    });
+    lags.into_iter().filter_map(|(name, rows)| Some((name, PartitionLag::total(&rows)?))).collect()
+}
+
 async fn list(
+    session: &Session,
     groups: &ConsumerGroupService,
     states: Vec<GroupState>,
     types: Vec<GroupType>,
     format: OutputFormat,
 ) -> Result<(), CliError> {
     let listed = groups.admin.list_groups(&states.into_iter().collect(), &types.into_iter().collect()).await?;
+    let with_offsets = listed.iter().filter(|group| GroupKind::of_listed(group).is_some());
+    let lags = Box::pin(total_lags(session, with_offsets.map(|group| group.group_id.clone()).collect())).await;
     let rows: Vec<Vec<Value>> = listed
         .into_iter()
         .map(|group| {
+            let lag = lags.get(&group.group_id).copied();
             vec![
                 group.group_id.into(),
                 group.group_type.map(|kind| kind.to_string()).into(),
                 Some(group.protocol_type).filter(|name| !name.is_empty()).into(),
                 group.state.map(|state| state.to_string()).into(),
+                lag.into(),
             ]
         })
         .collect();
-    output::print_rows(format, &["GROUP", "TYPE", "PROTOCOL-TYPE", "STATE"], &rows)
+    output::print_rows(format, &["GROUP", "TYPE", "PROTOCOL-TYPE", "STATE", "LAG"], &rows)
 }
 
 /// Converts a coordinator's error for one group into a one-line message.
@@ -171,8 +208,16 @@ async fn group_failure(groups: &ConsumerGroupService, group: &str, error: &clien
             let describe = shell::command("group describe", group, &["--members"], &[]);
             format!("group {group} has active members: stop them first (see `{describe}`)")
         }
-        _ => format!("group {group}: {error}"),
+        _ => format!("group {group}: {}", explain(error)),
     })
+}
+
+/// The same for the error of a request that changes the group.
+async fn change_failure(groups: &ConsumerGroupService, group: &str, error: client::ClientError) -> CliError {
+    match error.code() {
+        Some(ErrorCode::GroupIdNotFound | ErrorCode::NonEmptyGroup) => group_failure(groups, group, &error).await,
+        _ => CliError::of_change(format!("group {group}"), error),
+    }
 }
 
 async fn delete(groups: &ConsumerGroupService, names: Vec<String>, format: OutputFormat) -> Result<(), CliError> {
@@ -180,7 +225,7 @@ async fn delete(groups: &ConsumerGroupService, names: Vec<String>, format: Outpu
     for (group, outcome) in groups.admin.delete_groups(&names.into_iter().collect()).await {
         changes.push(match outcome {
             Ok(()) => Ok((format!("deleted group {group}"), json!({ "group": group }))),
-            Err(error) => Err(group_failure(groups, &group, &error).await),
+            Err(error) => Err(change_failure(groups, &group, error).await),
         });
     }
     output::print_changes(format, changes)
@@ -221,7 +266,7 @@ async fn delete_offsets(
     }
     let outcomes = match groups.admin.delete_group_offsets(group, &partitions).await {
         Ok(outcomes) => outcomes,
-        Err(error) => return Err(group_failure(groups, group, &error).await),
+        Err(error) => return Err(change_failure(groups, group, error).await),
     };
     let changes = outcomes.into_iter().map(|(partition, outcome)| match outcome {
         Ok(()) => Ok((
@@ -231,7 +276,7 @@ async fn delete_offsets(
         Err(error) if error.code() == Some(ErrorCode::GroupSubscribedToTopic) => Err(CliError::new(format!(
             "{partition}: group {group} is subscribed to the topic: stop its consumers first"
         ))),
-        Err(error) => Err(CliError::new(format!("{partition}: {error}"))),
+        Err(error) => Err(CliError::of_change(partition, error)),
     });
     output::print_changes(format, changes)
 }
@@ -251,13 +296,13 @@ async fn delete_share_offsets(
     let names = topics.iter().map(|topic| topic.topic.clone()).collect();
     let outcomes = match groups.admin.delete_share_group_offsets(group, &names).await {
         Ok(outcomes) => outcomes,
-        Err(error) => return Err(group_failure(groups, group, &error).await),
+        Err(error) => return Err(change_failure(groups, group, error).await),
     };
     let changes = outcomes.into_iter().map(|(topic, outcome)| match outcome {
         Ok(()) => {
             Ok((format!("deleted the offsets of group {group} for {topic}"), json!({ "group": group, "topic": topic })))
         }
-        Err(error) => Err(CliError::new(format!("{topic}: {error}"))),
+        Err(error) => Err(CliError::of_change(topic, error)),
     });
     output::print_changes(format, changes)
 }

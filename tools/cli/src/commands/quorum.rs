@@ -183,7 +183,10 @@ async fn add(admin: &Admin, id: BrokerId) -> Result<QuorumDescription, CliError>
         |quorum: &QuorumDescription| find(&quorum.observers, id).is_some_and(|node| !node.endpoints.is_empty());
     let quorum = wait_for(admin, OBSERVER_TIMEOUT, &obstacle, has_endpoint).await?;
     let observer = find(&quorum.observers, id).expect("the controller observes");
-    admin.add_voter(id, observer.directory_id.unwrap_or_default(), &observer.endpoints).await?;
+    admin
+        .add_voter(id, observer.directory_id.unwrap_or_default(), &observer.endpoints)
+        .await
+        .map_err(|error| CliError::of_change(format!("controller {id}"), error))?;
     Ok(admin.describe_quorum().await?)
 }
 
@@ -193,7 +196,10 @@ async fn remove(admin: &Admin, id: BrokerId) -> Result<QuorumDescription, CliErr
         let voters = comma_list(&quorum.voters.iter().map(|voter| voter.id).collect::<Vec<_>>());
         return Err(CliError::new(format!("controller {id} is not a voter: the voters are {voters}")));
     };
-    admin.remove_voter(id, voter.directory_id.unwrap_or_default()).await?;
+    admin
+        .remove_voter(id, voter.directory_id.unwrap_or_default())
+        .await
+        .map_err(|error| CliError::of_change(format!("controller {id}"), error))?;
     let obstacle = format!("controller {id} is removed, but has not handed over its leadership yet");
     wait_for(admin, ADMIN_TIMEOUT, &obstacle, |quorum| quorum.leader != id).await
 }

@@ -174,7 +174,7 @@ async fn alter(
             return Err(CliError::new(format!("{subject} has no {key}: see `gregor quota list`")));
         }
     }
-    admin.alter_client_quotas(entity, changes).await.map_err(|error| CliError::new(format!("{subject}: {error}")))?;
+    admin.alter_client_quotas(entity, changes).await.map_err(|error| CliError::of_change(&subject, error))?;
     let report = |(key, value): &(&str, Option<f64>)| {
         let mut object: Value = names().map(|(entity_type, name)| (output::json_key(entity_type), name)).collect();
         object["key"] = json!(key);

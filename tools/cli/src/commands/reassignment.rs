@@ -159,11 +159,12 @@ async fn cancel(
     }
 
     let targets: SortedMap<_, _> = selected.into_iter().map(|tp| (tp, None)).collect();
-    for (tp, outcome) in session.admin.alter_partition_reassignments(&targets).await? {
+    let outcomes = session.admin.alter_partition_reassignments(&targets).await;
+    for (tp, outcome) in outcomes.map_err(|error| CliError::of_change("the reassignments", error))? {
         match outcome {
             Ok(()) => cancelled.push(tp),
             Err(error) if error.code() == Some(ErrorCode::NoReassignmentInProgress) => {}
-            Err(error) => failures.push(CliError::new(format!("partition {tp}: {error}"))),
+            Err(error) => failures.push(CliError::of_change(format!("partition {tp}"), error)),
         }
     }
     let placement = placement_session(session);

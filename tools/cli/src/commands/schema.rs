@@ -245,7 +245,7 @@ fn list_subjects(registry: &RegistryClient, format: OutputFormat) -> Result<(), 
             Ok(version) => versions.push(version),
             Err(RegistryError::NotFound(_)) => {}
             Err(RegistryError::Storage(why) | RegistryError::Invalid(why)) => failures.push(CliError::new(why)),
-            Err(RegistryError::Unavailable(why)) => return Err(CliError::new(why)),
+            Err(error @ (RegistryError::Unavailable(_) | RegistryError::Incomplete(_))) => return Err(error.into()),
         }
     }
 

@@ -1,8 +1,8 @@
 //! `gregor topic`: topic administration, covering the common uses of `kafka-topics`.
 
+mod partitions;
 mod repair;
 mod restore;
-mod tiers;
 
 use super::{
     BootstrapArgs, Intent,
@@ -15,12 +15,15 @@ use crate::{
     transaction_hints,
 };
 use administration::{
+    changes::ChangeFailure,
+    config_values,
     health::{is_under_replicated, leaderless},
     placement::PlacementGoal,
+    record_deletion::RecordDeletion,
 };
 use clap::Subcommand;
 use client::{
-    BrokerId, ErrorCode, PartitionName,
+    BrokerId, ClientError, ErrorCode, PartitionName,
     admin::{Admin, AdminResults, ElectionType, NewTopic, TopicDescription},
 };
 use collections::SortedMap;
@@ -57,7 +60,7 @@ enum Command {
         #[arg(long, short, alias = "replication-factor", value_name = "COUNT")]
         #[arg(default_value_t = -1, allow_negative_numbers = true)]
         replicas: i16,
-        /// Set a topic config; can be repeated
+        /// Set a topic config, such as retention.ms=7d or segment.bytes=1GiB; can be repeated
         #[arg(long = "config", value_name = "KEY=VALUE", value_parser = pair)]
         configs: Vec<(String, String)>,
     },
@@ -67,7 +70,7 @@ enum Command {
         #[arg(long)]
         internal: bool,
     },
-    /// Show the leader, replicas and in-sync replicas of each partition, and any transaction that holds it back
+    /// Show the leader, replicas, in-sync replicas and offsets of each partition, and any transaction that holds it back
     Describe {
         /// Topics to describe (default: all topics, with one line for the internal ones)
         names: Vec<String>,
@@ -113,13 +116,18 @@ enum Command {
         #[arg(long)]
         unclean: bool,
     },
-    /// Delete the records of a partition that precede an offset
+    /// Delete the records that precede an offset, in one partition or in all
+    ///
+    /// It deletes nothing unless each of the partitions has a leader that responds, and reaches the offset.
     DeleteRecords {
         /// Topic name
         name: String,
         /// Partition to delete from
-        #[arg(long, short)]
-        partition: i32,
+        #[arg(long, short, required_unless_present = "all_partitions")]
+        partition: Option<i32>,
+        /// Delete from every partition
+        #[arg(long, conflicts_with = "partition")]
+        all_partitions: bool,
         /// First offset to keep; -1 deletes everything below the high watermark
         #[arg(long, value_name = "OFFSET", allow_negative_numbers = true)]
         before_offset: i64,
@@ -139,7 +147,7 @@ enum Command {
 
 pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or_else(|| format!("invalid config '{text}': expected KEY=VALUE"))?;
-    Ok((key.trim().into(), value.trim().into()))
+    Ok((key.trim().into(), config_values::parse(key.trim(), value.trim())?))
 }
 
 impl TopicArgs {
@@ -186,7 +194,7 @@ impl Command {
                 Dependency::Controller
             }
             Self::DeleteRecords { name, partition, .. } => {
-                Dependency::ChangeLog(name.clone(), PartitionIndex(*partition))
+                Dependency::ChangeLog(name.clone(), partition.map(PartitionIndex))
             }
         })
     }
@@ -197,7 +205,8 @@ impl Command {
             Self::Create { name, partitions, replicas, configs } => {
                 let configs: SortedMap<String, String> = configs.into_iter().collect();
                 let topic = NewTopic { configs, ..NewTopic::new(&name, partitions, replicas) };
-                report(session, format, admin.create_topics(&[topic], false).await?, |name, created| {
+                let outcomes = admin.create_topics(&[topic], false).await;
+                report(session, format, &[name], outcomes, |name, created| {
                     let partitions = created.partitions;
                     let replicas = created.replication_factor;
                     let object = json!({ "topic": name, "partitions": partitions, "replication_factor": replicas });
@@ -220,8 +229,8 @@ impl Command {
             }
             Self::Alter { name, partitions: Some(partitions), .. } => {
                 session.require_topic(&name, None).await?;
-                let outcomes = admin.create_partitions(&SortedMap::from([(name, partitions)]), false).await?;
-                report(session, format, outcomes, |name, ()| {
+                let outcomes = admin.create_partitions(&SortedMap::from([(name.clone(), partitions)]), false).await;
+                report(session, format, &[name], outcomes, |name, ()| {
                     let object = json!({ "topic": name, "partitions": partitions });
                     (format!("topic {name} now has {partitions} partitions"), object)
                 })
@@ -232,14 +241,17 @@ impl Command {
                 session.require_topic(&name, partition.map(PartitionIndex)).await?;
                 elect(admin, &name, partition.map(PartitionIndex), election, format).await
             }
-            Self::DeleteRecords { name, partition, before_offset } => {
-                session.require_topic(&name, Some(PartitionIndex(partition))).await?;
+            Self::DeleteRecords { name, partition, before_offset, .. } => {
+                let partition = partition.map(PartitionIndex);
+                session.require_topic(&name, partition).await?;
                 let before = (before_offset != -1).then_some(Offset(before_offset));
-                let offsets = SortedMap::from([(PartitionName::new(&name, PartitionIndex(partition)), before)]);
-                let outcomes = admin.delete_records(&offsets).await?.into_iter().map(|(tp, outcome)| {
-                    let log_start = outcome.map_err(|error| CliError::new(format!("partition {tp}: {error}")))?;
-                    let object = json!({ "topic": name, "partition": partition, "log_start_offset": log_start.0 });
-                    Ok((format!("the log start offset of {tp} is now {log_start}"), object))
+                let patience = session.target().wait.unwrap_or_default();
+                let deletion = RecordDeletion { topic: name.clone(), partition, before, patience };
+                let starts = Box::pin(deletion.run(&session.cluster, session.timeout)).await;
+                let starts = starts.map_err(|failure| CliError::of_change(format!("topic {name}"), failure))?;
+                let outcomes = starts.into_iter().map(|(tp, start)| {
+                    let object = json!({ "topic": name, "partition": tp.partition.0, "log_start_offset": start.0 });
+                    Ok((format!("the log start offset of {tp} is now {start}"), object))
                 });
                 output::print_changes(format, outcomes)
             }
@@ -252,7 +264,7 @@ impl Command {
                     )));
                 }
                 let describe = |name: &str, ()| (format!("deleted topic {name}"), json!({ "topic": name }));
-                report(session, format, admin.delete_topics(&names).await?, describe).await
+                report(session, format, &names, admin.delete_topics(&names).await, describe).await
             }
         }
     }
@@ -292,11 +304,14 @@ async fn list(admin: &Admin, with_internal: bool, format: OutputFormat) -> Resul
 async fn report<T>(
     session: &Session,
     format: OutputFormat,
-    outcomes: AdminResults<T>,
+    names: &[String],
+    outcomes: Result<AdminResults<T>, ClientError>,
     describe: impl Fn(&str, T) -> ChangeReport,
 ) -> Result<(), CliError> {
     let mut changes = Vec::new();
-    for (name, outcome) in outcomes {
+    for (name, outcome) in
+        outcomes.map_err(|error| CliError::of_change(format!("topic {}", names.join(", ")), error))?
+    {
         changes.push(match outcome {
             Ok(result) => Ok(describe(&name, result)),
             Err(error) => Err(session.topic_error(&name, &error).await),
@@ -320,7 +335,8 @@ async fn elect(
     }
     partitions.retain(|partition| only.is_none_or(|only| partition.partition == only));
     let names: Vec<_> = partitions.iter().map(|partition| PartitionName::new(name, partition.partition)).collect();
-    let outcomes = admin.elect_leaders(election, &names).await?;
+    let outcomes = admin.elect_leaders(election, &names).await;
+    let outcomes = outcomes.map_err(|error| CliError::of_change(format!("topic {name}"), error))?;
     let mut rows = Vec::new();
     let mut advice = Vec::new();
     let mut failed = 0;
@@ -332,7 +348,7 @@ async fn elect(
             Err(error) => {
                 failed += 1;
                 advice.extend(leaderless::advise(name, partition));
-                error.to_string()
+                ChangeFailure::from(error.clone()).to_string()
             }
         };
         rows.push(vec![Value::from(name), partition.partition.0.into(), result.into()]);
@@ -364,7 +380,8 @@ async fn describe(session: &Session, names: &[String], format: OutputFormat) -> 
     }
     let shown = || topics.iter().filter(|(name, _)| !(summarizes && is_internal(name)));
     let reports = Box::pin(session.survey_tiers(&topics)).await;
-    tiers::print_partitions(shown().collect(), &reports, format)?;
+    let ranges = Box::pin(partitions::log_ranges(session, shown().collect())).await;
+    partitions::print(shown().collect(), &ranges, &reports, format)?;
     if summarizes {
         InternalTopics::of(&topics).print();
     }

@@ -138,7 +138,7 @@ impl Command {
             Self::List { .. } => Dependency::Brokers,
             Self::Describe { ids } => Dependency::Transactions(ids.clone(), Access::Read),
             Self::Abort(AbortArgs { topic: Some(topic), partition: Some(index), .. }) => {
-                Dependency::ChangeLog(topic.clone(), PartitionIndex(*index))
+                Dependency::ChangeLog(topic.clone(), Some(PartitionIndex(*index)))
             }
             Self::Abort(abort) => {
                 Dependency::Transactions(abort.transactional_id.iter().cloned().collect(), Access::Change)
@@ -290,7 +290,10 @@ async fn abort_at_coordinator(admin: &Admin, id: String) -> Result<ChangeReport,
         }
     }
     if let Some(Err(error)) = admin.fence_producers(&ids).await.remove(&id) {
-        return Err(failure(admin, &id, &error).await);
+        if error.code() == Some(ErrorCode::ConcurrentTransactions) {
+            return Err(failure(admin, &id, &error).await);
+        }
+        return Err(CliError::of_change(format!("transactional id {id}"), error));
     }
     // The producer may have committed since it was described.
     let sentence = format!("fenced the producer of {id}, and aborted what it had not committed");
@@ -320,7 +323,7 @@ async fn abort_in_partition(
             )));
         }
     }
-    open.abort(admin).await.map_err(|error| CliError::new(format!("partition {partition}: {error}")))?;
+    open.abort(admin).await.map_err(|error| CliError::of_change(format!("partition {partition}"), error))?;
     Ok((
         format!("aborted the transaction of {} at offset {start_offset} of {partition}", open.state.producer),
         json!({ "topic": &*partition.topic, "partition": partition.partition.0, "start_offset": start_offset.0 }),

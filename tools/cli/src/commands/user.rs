@@ -7,6 +7,7 @@ use crate::{
     output::{self, ChangeReport, CliError, OutputFormat},
     session::{Dependency, did_you_mean},
 };
+use administration::changes::ChangeFailure;
 use clap::Subcommand;
 use client::admin::{Admin, ScramCredentialChange};
 use protocol::security::{SCRAM_ITERATIONS, ScramMechanism};
@@ -175,13 +176,16 @@ async fn alter(
     credentials: Vec<(ScramMechanism, i32)>,
     password: Option<&str>,
 ) -> Result<(), CliError> {
-    let mut done = String::new();
+    let mut done = None;
     for (mechanism, iterations) in credentials {
         let change = password
             .map_or(ScramCredentialChange::Delete, |password| ScramCredentialChange::Set { password, iterations });
         let outcome = admin.alter_user_scram_credential(name, mechanism, change).await;
-        outcome.map_err(|error| CliError::new(format!("user {name}: {error}{done}")))?;
-        done = format!("; its credential for {} has already changed", mechanism.name());
+        let failed = Vec::from_iter(outcome.err().map(|error| (mechanism.name().to_owned(), error.into())));
+        if let Some(failure) = ChangeFailure::of_parts(done, &failed) {
+            return Err(CliError::of_change(format!("user {name}"), failure));
+        }
+        done = Some(format!("changed the credential for {}", mechanism.name()));
     }
     Ok(())
 }

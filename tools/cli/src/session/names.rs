@@ -71,12 +71,12 @@ impl Session {
         self.retry(PROPAGATION, find_obstacle).await
     }
 
-    /// Converts a broker's error for one topic into a one-line message.
+    /// Converts the error of a change to one topic into a one-line message.
     pub async fn topic_error(&self, name: &str, error: &ClientError) -> CliError {
-        CliError::new(match is_unknown_topic(error) {
-            true => format!("topic {name} does not exist{}", self.suggest_topic(name).await),
-            false => format!("topic {name}: {error}"),
-        })
+        match is_unknown_topic(error) {
+            true => CliError::new(format!("topic {name} does not exist{}", self.suggest_topic(name).await)),
+            false => CliError::of_change(format!("topic {name}"), error.clone()),
+        }
     }
 
     /// Returns `did_you_mean` for the name of a topic.

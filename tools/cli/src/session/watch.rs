@@ -35,8 +35,8 @@ pub enum Dependency {
     Read(String, Option<PartitionIndex>),
     /// It writes to a topic, or to one partition of it.
     Write(String, Option<PartitionIndex>),
-    /// It changes a partition without producing to it.
-    ChangeLog(String, PartitionIndex),
+    /// It changes the logs of a topic, or of one partition of it, without producing to them.
+    ChangeLog(String, Option<PartitionIndex>),
     /// It needs the coordinators of these groups.
     Groups(Vec<String>, Access),
     /// It needs the coordinators of these transactional ids, or all if there are no ids.
@@ -58,8 +58,9 @@ impl Dependency {
     fn scope(&self) -> SurveyScope {
         let (name, partition, keys) = match self {
             Self::Brokers | Self::Controller => return SurveyScope::Nodes,
-            Self::Read(topic, partition) | Self::Write(topic, partition) => (topic.as_str(), *partition, Vec::new()),
-            Self::ChangeLog(topic, partition) => (topic.as_str(), Some(*partition), Vec::new()),
+            Self::Read(topic, partition) | Self::Write(topic, partition) | Self::ChangeLog(topic, partition) => {
+                (topic.as_str(), *partition, Vec::new())
+            }
             Self::Groups(ids, _) => (OFFSETS_TOPIC, None, ids.clone()),
             Self::Transactions(ids, _) => (TRANSACTION_STATE_TOPIC, None, ids.clone()),
             Self::SharePartitions(keys) => (SHARE_STATE_TOPIC, None, keys.clone()),
@@ -80,7 +81,7 @@ impl Dependency {
             Self::Controller => "the controller has not confirmed the change yet".to_owned(),
             Self::Read(topic, _) => format!("a leader of topic {topic} has not responded yet"),
             Self::Write(topic, _) => format!("a leader of topic {topic} has not acknowledged the records yet"),
-            Self::ChangeLog(topic, index) => format!("the leader of {topic}-{index} has not confirmed the change yet"),
+            Self::ChangeLog(topic, _) => format!("a leader of topic {topic} has not confirmed the change yet"),
             Self::Groups(..) => "the group is rebalancing, or its coordinator is not ready".to_owned(),
             Self::Transactions(..) => "the transaction coordinator is not ready".to_owned(),
             Self::SharePartitions(_) => return None,
@@ -187,7 +188,9 @@ impl Session {
     async fn wait_for_controller(&self) -> Result<(), CliError> {
         let problem =
             async || Ok(self.survey(&SurveyScope::Nodes, PROBE_TIMEOUT).await.quorum_problem().map(|it| it.message));
-        self.retry(Duration::ZERO, problem).await
+        self.retry(Duration::ZERO, problem)
+            .await
+            .map_err(|error| CliError::new(format!("{error}; nothing was changed")))
     }
 
     /// Takes a survey, through the other brokers if no bootstrap server responds.

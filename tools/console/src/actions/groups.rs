@@ -12,6 +12,7 @@ use crate::{
     snapshot::ClusterSnapshot,
 };
 use administration::{
+    changes::{ChangeFailure, explain},
     consumer_groups::{
         ConsumerGroupService, GroupKind, PartitionReset, ResetError, ResetScope, ResetTarget, TopicScope,
     },
@@ -115,6 +116,7 @@ fn describe(error: ResetError) -> String {
             "the group has members, which would overwrite the new offsets: stop them first".into()
         }
         ResetError::NoCommittedOffsets(_) => "the group has no committed offsets".into(),
+        ResetError::Client(error) => explain(&error),
         other => other.to_string(),
     }
 }
@@ -142,11 +144,14 @@ impl Action for Reset {
         })
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async {
             let service = ConsumerGroupService::new(console.monitor.client_options(), TIMEOUT);
             let (kind, plan) = self.plan(&service).await.map_err(describe)?;
-            Box::pin(service.commit_plan(&self.group, kind, &plan)).await.map_err(describe)?;
+            Box::pin(service.commit_plan(&self.group, kind, &plan)).await.map_err(|error| match error {
+                ResetError::CommitFailed { failure, .. } => failure,
+                refusal => describe(refusal).into(),
+            })?;
             Ok(format!("Reset the offsets in {}.", counted(plan.len(), "partition")).into())
         })
     }
@@ -200,14 +205,14 @@ impl Action for Delete {
         shell::command("group delete", &self.0, &[], &console.options.command_arguments)
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async {
             let results = admin(console).delete_groups(&SortedSet::from([self.0.clone()])).await;
             if let Some(error) = results.into_values().find_map(Result::err) {
                 return Err(match error.code() {
-                    Some(ErrorCode::NonEmptyGroup) => "the group has members: stop them first".to_owned(),
-                    Some(ErrorCode::GroupIdNotFound) => "the group no longer exists".to_owned(),
-                    _ => error.to_string(),
+                    Some(ErrorCode::NonEmptyGroup) => ChangeFailure::not_done("the group has members: stop them first"),
+                    Some(ErrorCode::GroupIdNotFound) => ChangeFailure::not_done("the group no longer exists"),
+                    _ => error.into(),
                 });
             }
             Ok(ActionOutcome { message: format!("Deleted the group {}.", self.0), location: Some("/groups".into()) })

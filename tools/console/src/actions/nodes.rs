@@ -13,7 +13,10 @@ use crate::{
     traffic,
     what_if::FailureImpact,
 };
-use administration::health::NodeState;
+use administration::{
+    changes::{ChangeEffect, ChangeFailure},
+    health::NodeState,
+};
 use futures_util::future::BoxFuture;
 use maud::html;
 use runtime::time;
@@ -91,7 +94,7 @@ impl Action for Fault {
         format!("gregor cluster {} {}{}", self.fault.kind, self.node.id, self.dir_option)
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async {
             let control = control(console)?;
             let history = &console.monitor.history;
@@ -105,7 +108,8 @@ impl Action for Fault {
             }
             let result = control.inject(self.fault, id).await;
             if is_new {
-                history.lock().end_injection(id, began_at, time::wall_now(), result.is_err());
+                let is_not_done = result.as_ref().is_err_and(|failure| failure.effect == ChangeEffect::NotDone);
+                history.lock().end_injection(id, began_at, time::wall_now(), is_not_done);
             }
             result.map(|()| format!("{} was {}.", capitalized(&self.node.name()), self.fault.participle).into())
         })
@@ -120,7 +124,7 @@ impl Action for Heal {
         format!("gregor cluster heal{}", self.0)
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async {
             control(console)?.heal().await?;
             Ok("All nodes are running, and all replicas are in sync.".to_owned().into())
@@ -140,7 +144,7 @@ impl Action for Traffic {
         format!("gregor verify --for 10m --partitions {partitions} --rate {rate}{connection}")
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async {
             if !self.0 {
                 console.traffic.stop().await;

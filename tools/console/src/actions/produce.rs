@@ -11,8 +11,9 @@ use crate::{
     shell,
     snapshot::{ClusterSnapshot, PartitionState},
 };
-use administration::schema_registry::{
-    RecordPart, RegistryClient, RegistryError, RegistryLocation, SchemaChoice, SchemaEncoder,
+use administration::{
+    changes::{ChangeFailure, explain},
+    schema_registry::{RecordPart, RegistryClient, RegistryError, RegistryLocation, SchemaChoice, SchemaEncoder},
 };
 use client::{Bytes, Cluster, PartitionIndex, Producer, ProducerOptions, ProducerRecord, RecordHeader};
 use futures_util::future::BoxFuture;
@@ -41,7 +42,8 @@ struct Produce {
 struct EncodedRecord {
     partition: Option<PartitionIndex>,
     key: Option<Bytes>,
-    value: Bytes,
+    /// `None` for a tombstone.
+    value: Option<Bytes>,
     /// The parts that have a schema, each with the name by which it was chosen.
     schemas: Vec<(RecordPart, String, SchemaEncoder)>,
 }
@@ -55,7 +57,9 @@ impl EncodedRecord {
     ) -> Result<Self, String> {
         let mut record = Self::default();
         record.key = given.has("key").then(|| record.encode(RecordPart::Key, registry, given)).transpose()?;
-        record.value = record.encode(RecordPart::Value, registry, given)?;
+        if !given.has("tombstone") {
+            record.value = Some(record.encode(RecordPart::Value, registry, given)?);
+        }
         Ok(Self { partition: choose_partition(cluster, given, record.key.as_deref())?, ..record })
     }
 
@@ -116,7 +120,10 @@ fn produce_form(console: &Console, cluster: &ClusterSnapshot, given: &Parameters
                 input name="partition" type="number" min="0" max=(last) placeholder="By key";
             }))
         }
-        (field("Value", html! { textarea name="value" rows="5" spellcheck="false" autofocus { (example) } }))
+        div data-unless="tombstone" {
+            (field("Value", html! { textarea name="value" rows="5" spellcheck="false" autofocus { (example) } }))
+        }
+        label.check { input type="checkbox" name="tombstone"; "Tombstone: a null value, which is not the empty one" }
         div.pair {
             @for (label, name) in [("Key schema", "key-schema"), ("Value schema", "value-schema")] {
                 (field(&format!("{label}: subject, id or {NO_SCHEMA}"), html! {
@@ -187,6 +194,10 @@ impl Action for Produce {
         options.extend(console.options.registry_argument().filter(|_| !encoded.schemas.is_empty()));
         let key = self.given.text("key");
         let mut line = self.given.text("value").to_owned();
+        if encoded.value.is_none() {
+            options.push("--tombstone".to_owned());
+            line.clear();
+        }
         if !key.is_empty() {
             let separator = [":", "|", "\t"].into_iter().find(|it| !key.contains(it)).unwrap_or("\u{1f}");
             options.push(format!("--key-separator={separator}"));
@@ -214,15 +225,19 @@ impl Action for Produce {
         })
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         let header =
             |(key, value): &(String, String)| RecordHeader { key: key.clone(), value: Some(value.clone().into()) };
         let headers = self.headers.iter().map(header).collect();
         Box::pin(async {
             let topic = self.given.text("topic");
             let encoded = self.encode(console).await?;
-            let record =
-                ProducerRecord { key: encoded.key.clone(), headers, ..ProducerRecord::value(encoded.value.clone()) };
+            let record = ProducerRecord {
+                key: encoded.key.clone(),
+                value: encoded.value.clone(),
+                headers,
+                ..ProducerRecord::value(Bytes::new())
+            };
             let request_bytes = RECORD_BYTES_MAX;
             let delivery_timeout = TIMEOUT;
             let block_max = TIMEOUT;
@@ -234,9 +249,14 @@ impl Action for Produce {
                 ..Default::default()
             };
             let producer = Producer::new(Cluster::new(console.monitor.client_options()), options);
-            let written = producer.send(topic, encoded.partition, record).await.map_err(|error| error.to_string())?;
+            let written =
+                producer.send(topic, encoded.partition, record).await.map_err(|error| match error.is_rejected() {
+                    true => ChangeFailure::not_done(explain(&error.cause)),
+                    false => ChangeFailure::unknown(explain(&error.cause)),
+                })?;
+            let what = if encoded.value.is_some() { "record" } else { "tombstone" };
             let offset = written.offset.map(|offset| format!(" at offset {offset}")).unwrap_or_default();
-            Ok(format!("Produced a record to {topic}-{}{offset}.", written.partition).into())
+            Ok(format!("Produced a {what} to {topic}-{}{offset}.", written.partition).into())
         })
     }
 }

@@ -10,7 +10,10 @@ use crate::{
     parameters::{Parameters, url},
     snapshot::ClusterSnapshot,
 };
-use administration::schema_registry::{RegistryClient, RegistryError, SchemaFiles, SchemaProposal};
+use administration::{
+    changes::ChangeFailure,
+    schema_registry::{RegistryClient, RegistryError, SchemaFiles, SchemaProposal},
+};
 use collections::SortedMap;
 use futures_util::future::BoxFuture;
 use maud::{Markup, html};
@@ -30,11 +33,11 @@ pub(super) static KINDS: [ActionKind; 2] = [
 async fn with_registry<T: Send + 'static>(
     console: &Console,
     work: impl FnOnce(&RegistryClient) -> Result<T, RegistryError> + Send + 'static,
-) -> Result<T, String> {
+) -> Result<T, ChangeFailure> {
     let location = console.options.registry.clone();
     let cluster_id = console.monitor.cluster().cluster_id.clone();
     let result = task::blocking(move || work(&location.client(cluster_id.as_deref())?)).await;
-    result.map_err(|error| error.to_string())?.map_err(String::from)
+    Ok(result.map_err(ChangeFailure::unknown)??)
 }
 
 fn subject_of(given: &Parameters) -> Result<String, String> {
@@ -147,7 +150,8 @@ impl Action for Register {
     fn preview<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<Markup, String>> {
         Box::pin(async move {
             let action = self.clone();
-            let verdicts = with_registry(console, move |registry| action.proposal(registry)?.check(registry)).await?;
+            let verdicts = with_registry(console, move |registry| action.proposal(registry)?.check(registry)).await;
+            let verdicts = verdicts.map_err(|failure| failure.reason)?;
             if let Some(refused) = verdicts.iter().find(|verdict| !verdict.incompatibilities.is_empty()) {
                 return Err(refused.to_string());
             }
@@ -155,7 +159,7 @@ impl Action for Register {
         })
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async move {
             let action = self.clone();
             let all = with_registry(console, move |registry| action.proposal(registry)?.register(registry)).await?;
@@ -207,7 +211,7 @@ impl Action for Delete {
         command(console, "schema delete", &self.subject, &options)
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async move {
             let Self { subject, version, is_permanent } = self.clone();
             let deleted =

@@ -1,6 +1,6 @@
 //! The actions on a topic: create, configure, grow, empty and delete.
 
-use super::{Action, ActionForm, ActionKind, ActionOutcome, admin};
+use super::{Action, ActionForm, ActionKind, ActionOutcome, TIMEOUT, admin, require_quorum};
 use crate::{
     Console,
     pages::{
@@ -13,8 +13,9 @@ use crate::{
     snapshot::{ClusterSnapshot, TopicStatus},
     traffic,
 };
+use administration::{changes::ChangeFailure, config_values, record_deletion::RecordDeletion};
 use client::{
-    ClientError, NewTopic, PartitionIndex, PartitionName,
+    ClientError, Cluster, NewTopic,
     admin::{AlterConfigOp, ConfigResource},
 };
 use collections::SortedMap;
@@ -30,10 +31,8 @@ pub(super) static KINDS: [ActionKind; 5] = [
 ];
 
 /// Fails with the error of a call, or else with that of its first item.
-fn check<K, T>(results: Result<SortedMap<K, Result<T, ClientError>>, ClientError>) -> Result<(), String> {
-    results
-        .and_then(|results| results.into_values().try_for_each(|result| result.map(drop)))
-        .map_err(|it| it.to_string())
+fn check<K, T>(results: Result<SortedMap<K, Result<T, ClientError>>, ClientError>) -> Result<(), ChangeFailure> {
+    Ok(results?.into_values().try_for_each(|result| result.map(drop))?)
 }
 
 /// Parses lines of the form `KEY=VALUE`.
@@ -76,7 +75,7 @@ fn create_form(_: &Console, cluster: &ClusterSnapshot, _: &Parameters) -> Result
             (field("Replicas", html! { input name="replicas" type="number" min="1" value=(brokers.clamp(1, 3)); }))
         }
         (field("Configuration, one KEY=VALUE in each line", html! {
-            textarea name="configs" rows="3" spellcheck="false" placeholder="retention.ms=86400000" {}
+            textarea name="configs" rows="3" spellcheck="false" placeholder="retention.ms=7 days" {}
         }))
     };
     Ok(ActionForm::new("Create a topic", "Create", body))
@@ -87,7 +86,11 @@ fn parse_create(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Actio
     protocol::topic_name::validate(name).map_err(|error| format!("invalid topic name: {error}"))?;
     let partitions = given.number("partitions")?;
     let replication_factor = given.number("replicas")?;
-    let configs = pairs(given.text("configs"))?.into_iter().collect();
+    let mut configs = SortedMap::new();
+    for (key, text) in pairs(given.text("configs"))? {
+        let value = config_values::parse(&key, &text)?;
+        configs.insert(key, value);
+    }
     Ok(Box::new(Create(NewTopic { partitions, replication_factor, configs, ..NewTopic::new(name, 1, 1) })))
 }
 
@@ -101,8 +104,9 @@ impl Action for Create {
         command(console, "topic create", &self.0.name, &options)
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async {
+            require_quorum(console).await?;
             check(admin(console).create_topics(std::slice::from_ref(&self.0), false).await)?;
             Ok(ActionOutcome {
                 message: format!("Created the topic {}.", self.0.name),
@@ -135,7 +139,8 @@ fn configure_form(_: &Console, _: &ClusterSnapshot, given: &Parameters) -> Resul
 }
 
 fn parse_configure(_: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
-    let value = (!given.has("default")).then(|| given.text("value").trim().to_owned());
+    let parse = || config_values::parse(given.text("key"), given.text("value").trim());
+    let value = (!given.has("default")).then(parse).transpose()?;
     Ok(Box::new(Configure { topic: given.text("topic").into(), key: given.text("key").into(), value }))
 }
 
@@ -148,8 +153,9 @@ impl Action for Configure {
         }
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async {
+            require_quorum(console).await?;
             let change = self.value.clone().map_or(AlterConfigOp::Delete, AlterConfigOp::Set);
             let changes = [(ConfigResource::Topic(self.topic.clone()), [(self.key.clone(), change)].into())].into();
             check(admin(console).incremental_alter_configs(&changes, false).await)?;
@@ -187,8 +193,9 @@ impl Action for Grow {
         command(console, "topic alter", &self.topic, &["--partitions".into(), self.partitions.to_string()])
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async {
+            require_quorum(console).await?;
             check(admin(console).create_partitions(&[(self.topic.clone(), self.partitions)].into(), false).await)?;
             Ok(format!("{} now has {} partitions.", self.topic, self.partitions).into())
         })
@@ -199,13 +206,12 @@ impl Action for Grow {
     }
 }
 
-struct Empty {
-    topic: String,
-    partitions: i32,
-}
+struct Empty(String);
 
 fn empty_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Result<ActionForm, String> {
-    let records = cluster.topic(given.text("topic"))?.records;
+    let topic = cluster.topic(given.text("topic"))?;
+    // A sum without an offline partition would understate what is at stake.
+    let records = topic.records.filter(|_| topic.partitions.iter().all(|partition| partition.records().is_some()));
     let body = html! {
         p {
             "This deletes all records of " b { (given.text("topic")) }
@@ -217,24 +223,26 @@ fn empty_form(_: &Console, cluster: &ClusterSnapshot, given: &Parameters) -> Res
 }
 
 fn parse_empty(cluster: &ClusterSnapshot, given: &Parameters) -> Result<Box<dyn Action>, String> {
-    let partitions = same_topic(cluster, given)?.partitions.len() as i32;
-    Ok(Box::new(Empty { topic: given.text("topic").into(), partitions }))
+    same_topic(cluster, given)?;
+    Ok(Box::new(Empty(given.text("topic").into())))
 }
 
 impl Action for Empty {
     fn command(&self, console: &Console) -> String {
-        let one = command(console, "topic delete-records --partition $p", &self.topic, &["--before-offset=-1".into()]);
-        format!("for p in $(seq 0 {}); do {one}; done", self.partitions - 1)
+        command(console, "topic delete-records", &self.0, &["--all-partitions".into(), "--before-offset=-1".into()])
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async {
-            stop_traffic_to(console, &self.topic).await;
-            let all = (0..self.partitions)
-                .map(|index| (PartitionName::new(&self.topic, PartitionIndex(index)), None))
-                .collect();
-            check(admin(console).delete_records(&all).await)?;
-            Ok(format!("Deleted all records of {}.", self.topic).into())
+            stop_traffic_to(console, &self.0).await;
+            let deletion = RecordDeletion {
+                topic: self.0.clone(),
+                partition: None,
+                before: None,
+                patience: std::time::Duration::ZERO,
+            };
+            Box::pin(deletion.run(&Cluster::new(console.monitor.client_options()), TIMEOUT)).await?;
+            Ok(format!("Deleted all records of {}.", self.0).into())
         })
     }
 }
@@ -264,8 +272,9 @@ impl Action for Delete {
         command(console, "topic delete", &self.0, &[])
     }
 
-    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, String>> {
+    fn run<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<ActionOutcome, ChangeFailure>> {
         Box::pin(async {
+            require_quorum(console).await?;
             stop_traffic_to(console, &self.0).await;
             check(admin(console).delete_topics(std::slice::from_ref(&self.0)).await)?;
             Ok(ActionOutcome { message: format!("Deleted the topic {}.", self.0), location: Some("/topics".into()) })

@@ -11,7 +11,7 @@ use administration::{
     health::ProbePlan,
     open_transactions,
 };
-use client::{IsolationLevel, Offset, PartitionName};
+use client::{IsolationLevel, Offset, PartitionName, TopicId};
 use collections::SortedMap;
 use runtime::time::{self, Instant};
 use std::{cmp::Reverse, sync::Arc, time::Duration};
@@ -22,8 +22,11 @@ const PARTITIONS_MAX: usize = 100;
 /// Makes the pause between two samples at least that of a cluster with this many partitions.
 const PACE_MIN: usize = 3_000;
 
-/// The age of the record at an offset, and when it was that.
-type KnownAges = SortedMap<(PartitionName, Offset), (Duration, Instant)>;
+/// How long the age of a record is counted on without a fetch. Compaction can remove it without moving any offset.
+const AGE_VALIDITY: Duration = Duration::from_secs(60);
+
+/// The age of the first record from an offset on, and when it was that.
+type KnownAges = SortedMap<(TopicId, PartitionName, Offset), (Duration, Instant)>;
 
 pub(super) async fn run(mut pacer: Pacer) {
     let monitor = pacer.monitor.clone();
@@ -67,7 +70,11 @@ async fn ages(
     names.extend(monitor.viewed_groups.lock().clone());
     let mut all = SortedMap::new();
     let mut earlier = std::mem::take(known);
-    let key = |row: &PartitionLag| Some((row.partition.clone(), row.first_unread()?));
+    earlier.retain(|_, (_, at)| at.elapsed() < AGE_VALIDITY);
+    let cluster = monitor.cluster();
+    let key = |row: &PartitionLag| {
+        Some((cluster.topics.get(&row.partition.topic)?.topic_id, row.partition.clone(), row.first_readable()?))
+    };
     for name in names {
         let Some(group) = snapshot.groups.get(&name) else { continue };
         let mut rows: Vec<PartitionLag> = group.partitions.iter().filter(|row| row.lag() > Some(0)).cloned().collect();

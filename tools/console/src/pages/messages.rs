@@ -1,7 +1,7 @@
-//! The Messages page: its form, the server-sent events with its results, and their export as JSON lines.
+//! The Messages page: its form, and the server-sent events with its results.
 
 use super::{
-    Visit,
+    Visit, export,
     format::{self, counted, number},
     record,
     topics::topic_url,
@@ -9,12 +9,12 @@ use super::{
 };
 use crate::{
     parameters::{Parameters, url},
-    search::{Chunks, LIMITS, PageStart, Rank, Ranking, Scan, ScanStart, SearchQuery, isolated, write_lines},
+    search::{Chunks, LIMITS, Rank, Ranking, Scan, ScanStart, SearchQuery, isolated},
 };
 use administration::records::FieldFilter;
 use axum::{
     body::Body,
-    http::{StatusCode, header},
+    http::header,
     response::{Html, IntoResponse, Response},
 };
 use futures_util::stream;
@@ -48,6 +48,7 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
     let buttons = html! { @if may_produce { (visit.button("", "Produce", "produce", &[("topic", topic)])) } };
     let content = html! {
         (widgets::heading("Messages", subtitle, buttons))
+        (export::problem(&visit))
         div.stack data-keep {
             @if !given.has("refresh") {
                 section.card { (form(&visit)) }
@@ -156,7 +157,7 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
                 @if !is_live { progress max="1" value="0" aria-label="Progress of the search" {} }
                 button.small #stop type="button" { "Stop" }
                 @if !is_live {
-                    a.button.small href=(given.url("/messages/export", &[])) download { "Export as JSON lines" }
+                    a.button.small href=(export::address(given, false)) download { "Export as JSON lines" }
                 }
             }
             div #search-notices .banner aria-live="polite" {}
@@ -218,14 +219,14 @@ fn looser_search(given: &Parameters) -> Option<(String, &'static str)> {
     (differs && !trimmed.is_empty()).then_some((address, "Search again, ignoring case and the spaces around the text"))
 }
 
-fn admit(visit: &Visit) -> Result<(SearchQuery, OwnedSemaphorePermit), String> {
+pub(super) fn admit(visit: &Visit) -> Result<(SearchQuery, OwnedSemaphorePermit), String> {
     let query = SearchQuery::parse(&visit.given, &visit.cluster)?;
     let permit = visit.console.searches.clone().try_acquire_owned();
     Ok((query, permit.map_err(|_| "too many searches are running: stop one, and try again")?))
 }
 
 /// Returns a body with the chunks that a task writes. The task ends when the browser goes.
-fn streamed<F: Future<Output = ()> + Send + 'static>(write: impl FnOnce(Chunks) -> F) -> Body {
+pub(super) fn streamed<F: Future<Output = ()> + Send + 'static>(write: impl FnOnce(Chunks) -> F) -> Body {
     let (sender, mut receiver) = mpsc::channel(1);
     let writing = Box::pin(write(sender.clone()));
     task::spawn("console-search", async move {
@@ -292,6 +293,7 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
 fn notices(given: &Parameters, scan: &Scan) -> Markup {
     html! {
         @for notice in scan.notices.lines() { div.notice.bad { (notice) } }
+        @if let Some(notice) = scan.notices.recreated() { div.notice.warning { (notice) } }
         @if let Some(notice) = scan.notices.held_back() {
             @let address = given.url("/messages", &[("uncommitted", "on"), ("after", ""), ("listed", "")]);
             div.notice.warning { (notice) " " a href=(address) { "Show uncommitted records" } }
@@ -363,31 +365,4 @@ fn later_page_status(query: &SearchQuery, ranking: &Ranking<String>) -> String {
     let last = number(query.listed + ranking.count());
     let total = if ranking.has_more() { String::new() } else { format!(" of {last}") };
     format!("{noun} {first} to {last}{total}")
-}
-
-/// Exports the records of all pages, in the order of each partition.
-pub(crate) async fn export(visit: Visit) -> Response {
-    let (mut query, permit) = match admit(&visit) {
-        Ok(admitted) => admitted,
-        Err(reason) => return (StatusCode::UNPROCESSABLE_ENTITY, reason).into_response(),
-    };
-    query.page = PageStart::default();
-    if matches!(query.start, ScanStart::Newest | ScanStart::Live) {
-        query.start = ScanStart::Oldest;
-    }
-    let scan = Box::pin(Scan::open(visit.console.monitor.clone(), &query)).await;
-    // A line that is no record would break the file's readers, so its name says what it lacks.
-    let name = match scan.notices.held_back() {
-        Some(_) => "attachment; filename=\"records-before-open-transaction.jsonl\"",
-        None => "attachment; filename=\"records.jsonl\"",
-    };
-    let body = streamed(move |chunks| async move {
-        let result = write_lines(scan, &chunks).await;
-        // An error ends the response abruptly, so that the browser does not take the file for complete.
-        if let Err(error) = result {
-            chunks.send(Err(error)).await.ok();
-        }
-        drop(permit);
-    });
-    ([(header::CONTENT_TYPE, "application/jsonl"), (header::CONTENT_DISPOSITION, name)], body).into_response()
 }

@@ -21,11 +21,13 @@ use axum::{
 use client::{Bytes, ConsumerRecord, Offset, TimestampType};
 use maud::{Markup, html};
 use runtime::time;
-use std::{fmt::Write, io::Cursor};
+use std::{fmt::Write, io::Cursor, ops::Range};
 
 /// The bytes of a key or a value that a line shows, and how many of them precede a match.
 const EXCERPT_BYTES: usize = 200;
 const CONTEXT_BYTES: usize = 40;
+/// The length of an escape such as `\u00e9`.
+const ESCAPE_BYTES: usize = 6;
 /// The bytes of a key or a value that the views show. A download has all.
 const TEXT_BYTES_MAX: usize = 2 << 20;
 const HEX_BYTES_MAX: usize = 64 << 10;
@@ -86,7 +88,7 @@ fn part_excerpt(
     decoder: &mut RecordDecoder,
     search: Option<&TextSearch>,
 ) -> Markup {
-    let has_match = |bytes: &Bytes| search.is_some_and(|search| search.find(bytes).is_some());
+    let has_match = |bytes: &Bytes| search.is_some_and(|search| search.is_match(bytes));
     let plain = decoded.shown(part);
     let with_times = decoder.with_times(decoded, part).map(Bytes::from);
     let with_times = with_times.filter(|bytes| has_match(bytes) || !plain.as_ref().is_some_and(has_match));
@@ -111,30 +113,48 @@ fn is_text(bytes: &[u8]) -> bool {
     !bytes.iter().any(is_control) && str::from_utf8(bytes).err().is_none_or(|error| error.error_len().is_none())
 }
 
+/// Returns the last position up to `at` that is neither within a character nor within an escape of JSON.
+fn boundary(text: &[u8], at: usize) -> usize {
+    if at >= text.len() {
+        return text.len();
+    }
+    let is_continuation = |at: usize| text[at] & 0xc0 == 0x80;
+    let at = (at.saturating_sub(3)..=at).rfind(|at| !is_continuation(*at)).unwrap_or(at);
+    let is_cut = |start: &usize| text[*start] == b'\\' && (*start + 1 == at || text[*start + 1] == b'u');
+    (at.saturating_sub(ESCAPE_BYTES - 1)..at).find(is_cut).unwrap_or(at)
+}
+
 /// Shows the start of a key or a value, or the part around its first match.
 fn excerpt(part: Option<&Bytes>, search: Option<&TextSearch>) -> Markup {
     let Some(bytes) = part else { return html! { i { "null" } } };
-    let found = search.and_then(|search| search.find(bytes)).filter(|found| !found.is_empty());
     let head = &bytes[..bytes.len().min(EXCERPT_BYTES)];
-    let is_json = matches!(head.trim_ascii_start().first(), Some(b'{' | b'['));
-    let text = |range: std::ops::Range<usize>| {
-        let text = String::from_utf8_lossy(&bytes[range]);
-        if is_json { unescape_json(&text) } else { text.into_owned() }
-    };
-    html! {
-        @if let Some(found) = found {
-            @let start = found.start.saturating_sub(CONTEXT_BYTES);
-            @let end = bytes.len().min(start + EXCERPT_BYTES);
-            @if start > 0 { "…" }
-            (text(start..found.start)) mark { (text(found.start..found.end.min(end))) } (text(found.end.min(end)..end))
-        } @else if bytes.is_empty() {
-            i { "empty" }
-        } @else if is_text(head) {
-            (text(0..head.len()))
-        } @else {
+    match search.and_then(|search| search.locate(bytes)).filter(|(_, found)| !found.is_empty()) {
+        Some((text, found)) => around(&text, found),
+        None if bytes.is_empty() => html! { i { "empty" } },
+        None if is_text(head) => {
+            // Enough for a whole excerpt, even if every character is an escape.
+            let text = String::from_utf8_lossy(&bytes[..boundary(bytes, ESCAPE_BYTES * EXCERPT_BYTES)]);
+            let is_json = text.trim_ascii_start().starts_with(['{', '[']);
+            around(if is_json { unescape_json(&text) } else { text.into_owned() }.as_bytes(), 0..0)
+        }
+        None => html! {
             i { (format::bytes(bytes.len() as u64)) ": " }
             @for byte in head.iter().take(32) { (format!("{byte:02x} ")) }
-        }
+        },
+    }
+}
+
+fn around(text: &[u8], found: Range<usize>) -> Markup {
+    let start = boundary(text, found.start.saturating_sub(CONTEXT_BYTES));
+    let end = boundary(text, start + EXCERPT_BYTES);
+    let found_end = found.end.min(end);
+    let piece = |range: Range<usize>| String::from_utf8_lossy(&text[range]);
+    html! {
+        @if start > 0 { "…" }
+        (piece(start..found.start))
+        @if !found.is_empty() { mark { (piece(found.start..found_end)) } }
+        (piece(found_end..end))
+        @if end < text.len() { "…" }
     }
 }
 
@@ -337,5 +357,19 @@ mod tests {
         let search = TextSearch::new("needle", false, false).unwrap();
         let markup = excerpt(Some(&value), Some(&search)).0;
         assert!(markup.starts_with("…x") && markup.ends_with("&lt;b&gt;<mark>needle</mark>&lt;/b&gt;"), "{markup}");
+    }
+
+    #[test]
+    fn excerpt_cuts_no_character_and_no_escape() {
+        let search = TextSearch::new("needle", false, false).unwrap();
+        for (stored, shown) in [("订", "订"), (r"\u8ba2", "订"), (r"\ud83d\ude42", "🙂"), (r"\u202e", r"\u202e")] {
+            for padding in ["", "x", "xx", "xxx", "xxxx", "xxxxx"] {
+                let side = stored.repeat(300);
+                let value = Bytes::from(format!("[{padding}{side}{padding}needle{side}"));
+                let rest = |search| excerpt(Some(&value), search).0.replace(shown, "").replace('x', "");
+                assert_eq!(rest(Some(&search)), "…<mark>needle</mark>…", "{stored}");
+                assert_eq!(rest(None), "[…", "{stored}");
+            }
+        }
     }
 }

@@ -26,18 +26,19 @@ impl Write for ChunkWriter<'_> {
     }
 }
 
-/// Sends every record of the scan. It must run [`super::isolated`].
+/// Sends the records of the scan: up to the first that cannot be read, or if it `may_omit` those, all others. The scan's
+/// notices say what is missing. It must run [`super::isolated`].
 ///
 /// # Errors
-/// A record cannot be read, or the browser has gone.
-pub(crate) async fn write_lines(mut scan: Scan, chunks: &Chunks) -> io::Result<()> {
-    while let Some((_, batch)) = scan.next().await.filter(|_| scan.notices.is_empty()) {
+/// The browser has gone.
+pub(crate) async fn write_lines(scan: &mut Scan, may_omit: bool, chunks: &Chunks) -> io::Result<()> {
+    while let Some((_, batch)) = scan.next().await.filter(|_| may_omit || scan.notices.is_empty()) {
         // A buffer writes when it is dropped. Across an await, that could be on a thread that must not block.
         let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(chunks));
         batch.iter().try_for_each(|record| records::write_json(&scan.decoder.decode(record), None, &mut out))?;
         out.flush()?;
     }
-    scan.notices.lines().next().map_or(Ok(()), |notice| Err(io::Error::other(notice)))
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! Pure. What a search could not read, with one line for each reason.
 
-use administration::schema_registry::UndecodedRecords;
+use administration::{schema_registry::UndecodedRecords, text::some_of};
 use client::PartitionName;
 use collections::{SortedMap, SortedSet};
 use protocol::wording::counted;
+use std::sync::Arc;
 
 /// The most reasons that are kept, and the most partitions that the line of one names.
 const REASONS_MAX: usize = 10;
@@ -16,6 +17,8 @@ pub(crate) struct ScanNotices {
     is_incomplete: bool,
     /// The offsets from which an open transaction holds records back. That is no failure, so it is not among the lines.
     pub(super) held_back: SortedMap<PartitionName, i64>,
+    /// The topics that have been deleted and created again under a live tail.
+    recreated: SortedSet<Arc<str>>,
     pub(super) undecoded: UndecodedRecords,
 }
 
@@ -26,6 +29,23 @@ impl ScanNotices {
         } else {
             self.is_incomplete = true;
         }
+    }
+
+    /// Replaces what was wrong with a partition of a deleted topic by the news that the topic exists again.
+    pub(super) fn note_recreation(&mut self, tp: &PartitionName) {
+        self.recreated.insert(tp.topic.clone());
+        self.held_back.remove(tp);
+        self.partitions.retain(|_, partitions| {
+            partitions.remove(tp);
+            !partitions.is_empty()
+        });
+    }
+
+    /// Says which topics have been recreated, if any has.
+    pub(crate) fn recreated(&self) -> Option<String> {
+        let names = some_of(&Vec::from_iter(&self.recreated));
+        let notice = format!("Deleted and created again: {names}. The tail continues with the first new record.");
+        (!self.recreated.is_empty()).then_some(notice)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

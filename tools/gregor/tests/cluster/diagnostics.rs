@@ -309,7 +309,13 @@ fn commands_print_numbers_seek_send_headers_and_clean_up() {
     assert_eq!(run("topic create orders -o json").json(0), created);
     run("produce orders").prints(0, "");
     let described = json!([{"topic": "orders", "partition": 0, "leader": 1, "epoch": 0, "replicas": [1], "isr": [1]}]);
-    assert_eq!(run(&format!("topic describe -o json -b PLAINTEXT://localhost:{}", nodes.base_port)).json(0), described);
+    let mut with_offsets = described.clone();
+    with_offsets[0]["log_start_offset"] = json!(0);
+    with_offsets[0]["high_watermark"] = json!(2);
+    assert_eq!(
+        run(&format!("topic describe -o json -b PLAINTEXT://localhost:{}", nodes.base_port)).json(0),
+        with_offsets
+    );
     assert_eq!(run("cluster status -o json").json(0)["partitions"], described);
     assert_eq!(run("doctor -o json").json(0)["addresses"][0]["broker"], 1);
     assert!(run("cluster upgrade -o json").json(0)[0]["from"].is_u64());

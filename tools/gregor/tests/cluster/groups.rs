@@ -120,7 +120,8 @@ fn group_commands_list_describe_reset_and_delete_group() {
     }]);
     expected[0]["lag_seconds"] = row["lag_seconds"].clone();
     assert_eq!(rows, expected);
-    let listed = json!([{"group": "billing", "type": "Classic", "protocol_type": "consumer", "state": "Empty"}]);
+    let listed =
+        json!([{"group": "billing", "type": "Classic", "protocol_type": "consumer", "state": "Empty", "lag": 3}]);
     assert_eq!(nodes.json("group list"), listed);
     assert_eq!(nodes.json("group list --state empty --type classic"), listed);
     assert_eq!(nodes.json("group list --state stable"), json!([]));

@@ -33,7 +33,7 @@ fn commands_consume_describe_reset_and_delete_share_group() {
     nodes.ok("config set errors.deadletterqueue.topic.name=dlq.jobs --group workers");
     nodes.ok("config set errors.deadletterqueue.copy.record.enable=true --group workers");
     nodes.ok("group reset-offsets workers --share --topic jobs --to-earliest --execute");
-    let listed = json!([{"group": "workers", "type": "Share", "protocol_type": "share", "state": "Empty"}]);
+    let listed = json!([{"group": "workers", "type": "Share", "protocol_type": "share", "state": "Empty", "lag": 5}]);
     assert_eq!(nodes.json("group list --type share"), listed);
 
     assert_eq!(take(&nodes, "release"), json!(["a", 1]));

@@ -5,6 +5,7 @@ use super::LocalCluster;
 use crate::{
     ControlClient, NodeState, PortHolder, SupervisorError, daemon, files,
     identity::{self, ClusterProcess, ClusterRole},
+    proxy::SlowLink,
     wait_until,
 };
 use client::{ClientError, Connection};
@@ -15,7 +16,7 @@ use node::{Node, NodeConfig};
 use protocol::messages::DescribeClusterRequest;
 use runtime::{disk::Disk, net::Stream, task};
 use rustix::process::{Pid, Signal, kill_process};
-use scenario::{FIRST_CONTROLLER, fault::real::NodeFault};
+use scenario::FIRST_CONTROLLER;
 use std::{
     ffi::OsString,
     fs::{File, TryLockError},
@@ -29,6 +30,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The file in a node's directory that is locked while the node runs.
 const LOCK_FILE: &str = ".lock";
+/// The files in a node's directory with the id of its latest process, and of the latest that was asked to shut down.
+const PID_FILE: &str = "pid";
+const STOPPED_FILE: &str = "stopped.pid";
 
 impl LocalCluster {
     /// Returns the process id of a node, or `None` if it is not running.
@@ -60,8 +64,30 @@ impl LocalCluster {
         self.nodes.iter().map(|node| (node.id, self.process_state(node.id))).collect()
     }
 
+    /// Returns the links that have a delay. A supervisor that does not respond forwards nothing, and so has none.
+    pub async fn slow_links(&self) -> Vec<SlowLink> {
+        match self.control_address().filter(|_| self.has_proxy()) {
+            Some(address) => ControlClient::new(address).slow_links().await.unwrap_or_default(),
+            None => Vec::new(),
+        }
+    }
+
+    /// Returns the id of a node's latest process, even if that has exited.
+    pub fn latest_pid(&self, id: i32) -> Option<u32> {
+        self.read_pid(id, PID_FILE)
+    }
+
+    /// Returns whether a node's latest process has been asked to shut down, which one that was killed has not.
+    pub fn was_stopped(&self, id: i32) -> bool {
+        self.read_pid(id, STOPPED_FILE).is_some_and(|stopped| Some(stopped) == self.latest_pid(id))
+    }
+
+    fn read_pid<T: std::str::FromStr>(&self, id: i32, file: &str) -> Option<T> {
+        files::read_text(&self.node_folder(id).join(file)).ok()?.trim().parse().ok()
+    }
+
     fn process(&self, id: i32) -> Option<ClusterProcess> {
-        let pid = files::read_text(&self.node_folder(id).join("pid")).ok()?.trim().parse().ok()?;
+        let pid = self.read_pid(id, PID_FILE)?;
         identity::find(self.folder(), ClusterRole::Node(id), pid)
     }
 
@@ -116,7 +142,7 @@ impl LocalCluster {
             command.env_remove(name);
         }
         let mut child = command.spawn().map_err(files::at(Path::new(command.get_program())))?;
-        files::write(&self.node_folder(id).join("pid"), &format!("{}\n", child.id()))?;
+        files::write(&self.node_folder(id).join(PID_FILE), &format!("{}\n", child.id()))?;
         let pid = sysinfo::Pid::from_u32(child.id());
         task::spawn_detached_thread("node-reaper", move || drop(child.wait()))?;
         // A process has no command line during `exec`, so it would look down for a moment.
@@ -266,6 +292,10 @@ impl LocalCluster {
     /// # Errors
     /// The node does not exit in time.
     pub async fn stop(&self, id: i32) -> Result<bool, SupervisorError> {
+        if let Some(pid) = self.pid(id) {
+            // A full disk must not keep a node from stopping. The console then takes it for killed.
+            files::write(&self.node_folder(id).join(STOPPED_FILE), &format!("{}\n", pid.as_raw_nonzero())).ok();
+        }
         let was_running = self.signal(id, Signal::TERM);
         if was_running {
             self.resume(id);
@@ -302,14 +332,14 @@ impl LocalCluster {
         Ok(order)
     }
 
-    /// Checks that the cluster has the proxy, if a fault needs it.
+    /// Checks that the cluster has the proxy, which the fault with this name needs.
     ///
     /// # Errors
     /// Says how to start the cluster with one.
-    pub fn require_proxy_for(&self, fault: NodeFault) -> Result<(), SupervisorError> {
-        if fault.needs_proxy() && !self.has_proxy() {
+    pub fn require_proxy(&self, fault: &str) -> Result<(), SupervisorError> {
+        if !self.has_proxy() {
             let advice = "run `gregor cluster stop`, and then `gregor cluster start --faults`";
-            return Err(SupervisorError::conflict(format!("{} needs the proxy: {advice}", fault.name())));
+            return Err(SupervisorError::conflict(format!("{fault} needs the proxy: {advice}")));
         }
         Ok(())
     }

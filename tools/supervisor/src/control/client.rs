@@ -1,7 +1,8 @@
 //! The calls of the control API that gregor's own commands make.
 
-use crate::{FailureKind, NodeState, SelectorContext, SupervisorError};
+use crate::{FailureKind, NodeState, SelectorContext, SupervisorError, proxy::SlowLink};
 use collections::SortedMap;
+use protocol::wording::comma_list;
 use runtime::task;
 use scenario::fault::real::NodeFault;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -61,8 +62,23 @@ impl ControlClient {
 
     /// Injects a fault into these nodes.
     pub async fn inject(&self, fault: NodeFault, ids: &[i32]) -> Result<(), SupervisorError> {
-        let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-        self.nodes(Method::POST, &format!("nodes/{}/{}", ids.join(","), fault.name()), None).await.map(drop)
+        self.nodes(Method::POST, &format!("nodes/{}/{}", comma_list(ids), fault.name()), None).await.map(drop)
+    }
+
+    /// Delays the traffic from these nodes to the `others`, or without any to the node with the next id.
+    pub async fn slow_down(&self, ids: &[i32], others: &[i32], delay: Duration) -> Result<(), SupervisorError> {
+        let other = (!others.is_empty()).then(|| comma_list(others));
+        let body = json!({"other": other, "delay_ms": u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)});
+        self.nodes(Method::POST, &format!("nodes/{}/slow-link", comma_list(ids)), Some(body)).await.map(drop)
+    }
+
+    /// Returns the links that have a delay.
+    pub async fn slow_links(&self) -> Result<Vec<SlowLink>, SupervisorError> {
+        #[derive(Deserialize)]
+        struct Described {
+            slow_links: Vec<SlowLink>,
+        }
+        Ok(self.call::<Described>(Method::GET, "cluster", None, STATUS_TIMEOUT * 5).await?.slow_links)
     }
 
     /// Ends every fault, and waits until the cluster has recovered.

@@ -3,7 +3,8 @@
 use collections::SortedMap;
 use runtime::{sync::watch, time};
 use scenario::{ClusterSpec, fault::real::AffectedLinks};
-use std::time::Duration;
+use serde::{Deserialize, Serialize};
+use std::{fmt, time::Duration};
 
 /// The sender id of all clients.
 pub const CLIENTS: i32 = 0;
@@ -18,6 +19,23 @@ pub enum LinkFault {
     Block,
     /// They arrive this much later. Of several delays, the longest applies.
     Delay(Duration),
+}
+
+/// A link with a delay, as the control API reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SlowLink {
+    /// The node that sends.
+    pub from: i32,
+    /// The node that receives.
+    pub to: i32,
+    /// How much later its bytes arrive.
+    pub delay_ms: u64,
+}
+
+impl fmt::Display for SlowLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "traffic from node {} to node {} is delayed by {} ms", self.from, self.to, self.delay_ms)
+    }
 }
 
 type FaultsByLink = SortedMap<Link, Vec<LinkFault>>;
@@ -53,6 +71,25 @@ impl NetworkFaults {
         });
     }
 
+    /// Makes `delay` the only delay of each link.
+    pub(crate) fn set_delay(&self, links: &[Link], delay: Duration) {
+        self.0.send_modify(|faults| {
+            for link in links {
+                let active = faults.entry(*link).or_default();
+                active.retain(|fault| *fault == LinkFault::Block);
+                active.push(LinkFault::Delay(delay));
+            }
+        });
+    }
+
+    /// Returns the links that have a delay.
+    pub(crate) fn slow_links(&self) -> Vec<SlowLink> {
+        let slow = |((from, to), active): (&Link, &Vec<LinkFault>)| {
+            Some(SlowLink { from: *from, to: *to, delay_ms: longest_delay(active)?.as_millis() as u64 })
+        };
+        self.0.borrow().iter().filter_map(slow).collect()
+    }
+
     pub(crate) fn clear(&self) {
         self.0.send_modify(FaultsByLink::clear);
     }
@@ -63,8 +100,7 @@ impl NetworkFaults {
 
     /// Waits for as long as the faults hold the next bytes on a link.
     pub(super) async fn pass(&self, link: Link) {
-        let delay_of = |fault: &LinkFault| if let LinkFault::Delay(delay) = fault { Some(*delay) } else { None };
-        let delay = self.0.borrow().get(&link).and_then(|active| active.iter().filter_map(delay_of).max());
+        let delay = self.0.borrow().get(&link).and_then(|active| longest_delay(active));
         if let Some(delay) = delay {
             time::sleep(delay).await;
         }
@@ -73,6 +109,10 @@ impl NetworkFaults {
             let _ = self.0.subscribe().wait_for(|faults| !blocks(faults, link)).await;
         }
     }
+}
+
+fn longest_delay(active: &[LinkFault]) -> Option<Duration> {
+    active.iter().filter_map(|fault| if let LinkFault::Delay(delay) = fault { Some(*delay) } else { None }).max()
 }
 
 fn blocks(faults: &FaultsByLink, link: Link) -> bool {

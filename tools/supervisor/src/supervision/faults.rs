@@ -6,6 +6,9 @@ use crate::{
     proxy::{LinkFault, links},
 };
 use scenario::fault::real::{AffectedLinks, NodeAction, NodeFault};
+use std::time::Duration;
+
+const DELAY_MS_MAX: u64 = 3_600_000;
 
 impl Supervisor {
     /// Injects a fault, which lasts until [`Self::heal`]. A restart is over when this returns.
@@ -27,6 +30,28 @@ impl Supervisor {
             NodeAction::RollingRestart => self.restart_in_turn(ids).await,
             NodeAction::Network(affected) => self.block(affected, ids),
         }
+    }
+
+    /// Delays the traffic from each of `ids` to each of `others`, or as in a scenario to the node with the next id. It
+    /// lasts until [`Self::heal`], and replaces an earlier delay.
+    ///
+    /// # Errors
+    /// The delay is out of range, there is no link between the nodes, or there is no proxy.
+    pub fn slow_down(&self, ids: &[i32], others: &[i32], delay_ms: u64) -> Result<(), SupervisorError> {
+        if !(1..=DELAY_MS_MAX).contains(&delay_ms) {
+            return Err(SupervisorError::invalid("delay_ms", "write a delay from 1 ms to 1 hour"));
+        }
+        let shape = self.cluster().shape();
+        let peers = if others.is_empty() { vec![None] } else { others.iter().copied().map(Some).collect() };
+        let mut slowed = Vec::new();
+        for id in ids {
+            slowed.extend(peers.iter().flat_map(|peer| links(&shape, AffectedLinks::ToPeer, (*id, ids), *peer)));
+        }
+        if slowed.is_empty() {
+            return Err(SupervisorError::conflict("a link is between two nodes: select another one for its other end"));
+        }
+        self.proxy()?.network.set_delay(&slowed, Duration::from_millis(delay_ms));
+        Ok(())
     }
 
     fn require_processes(&self, ids: &[i32]) -> Result<(), SupervisorError> {

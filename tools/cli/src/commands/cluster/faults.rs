@@ -54,7 +54,9 @@ impl FaultCommand {
     /// Injects the fault, and prints what has become of each node.
     pub(super) async fn run(self, cluster: &LocalCluster) -> Result<(), CliError> {
         let fault = self.fault;
-        cluster.require_proxy_for(fault)?;
+        if fault.needs_proxy() {
+            cluster.require_proxy(fault.name())?;
+        }
         let ids = self.nodes.resolve(cluster).await?;
 
         let until_heal = format!("is {} until `gregor cluster heal`", fault.participle);

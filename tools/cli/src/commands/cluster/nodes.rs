@@ -26,6 +26,11 @@ pub struct SelectorArgs {
 }
 
 impl SelectorArgs {
+    /// Returns another selector with the same group and transactional id.
+    pub(super) fn with_selector(self, selector: String) -> Self {
+        Self { selector: vec![selector], ..self }
+    }
+
     /// Returns the selected nodes; all without a selector.
     ///
     /// # Errors

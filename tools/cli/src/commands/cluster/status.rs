@@ -40,6 +40,7 @@ pub async fn run(cluster: &LocalCluster, format: OutputFormat) -> Result<ExitCod
     let shown = health.topics.iter().filter(|(name, _)| !partition_table::is_internal(name));
     let partitions = partition_table::rows(shown, format);
     let internal = InternalTopics::of(&health.topics);
+    let slow_links = cluster.slow_links().await;
     match format {
         OutputFormat::Json => health::print_json(
             &health,
@@ -47,10 +48,14 @@ pub async fn run(cluster: &LocalCluster, format: OutputFormat) -> Result<ExitCod
                 "nodes": node_objects(cluster, nodes),
                 "partitions": output::json_rows(&partition_table::HEADINGS, &partitions),
                 "internal_topics": internal,
+                "slow_links": slow_links,
             }),
         )?,
         OutputFormat::Table => {
             health::print_verdict(&health);
+            for link in &slow_links {
+                println!("{link} until `gregor cluster heal`");
+            }
             println!();
             print_node_table(cluster, nodes, health.active_controller())?;
             if !partitions.is_empty() {

@@ -261,10 +261,9 @@ async fn wait_until_settled(session: &Session, before: &TierSurvey) -> Result<()
 async fn request(admin: &Admin) -> Result<(), CliError> {
     let change = (store_id::KEY.to_owned(), AlterConfigOp::Set(store_id::TAKE_OVER.to_owned()));
     let changes = SortedMap::from([(BROKERS, [change].into_iter().collect())]);
-    for outcome in admin.incremental_alter_configs(&changes, false).await?.into_values() {
-        outcome.map_err(|error| CliError::new(format!("cannot take the store over: {error}")))?;
-    }
-    Ok(())
+    let outcomes = admin.incremental_alter_configs(&changes, false).await;
+    let outcome = outcomes.and_then(|outcomes| outcomes.into_values().collect());
+    outcome.map_err(|error| CliError::of_change("taking the store over", error))
 }
 
 async fn wait_for_id(admin: &Admin) -> Result<String, CliError> {

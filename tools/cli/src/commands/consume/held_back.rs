@@ -43,9 +43,13 @@ impl<'a> HeldBackRecords<'a> {
     }
 
     /// Returns where a consumer that starts at `from` ends, after a short wait for the transactions that are open now.
-    pub(super) async fn settled_ends(&mut self, from: &Offsets) -> Result<Offsets, ClientError> {
+    /// One that begins at a partition's limit, or later, does not matter.
+    pub(super) async fn settled_ends(&mut self, from: &Offsets, limits: &Offsets) -> Result<Offsets, ClientError> {
         let partitions: Vec<PartitionName> = from.keys().cloned().collect();
         let mut written = self.uncommitted.end_offsets(&partitions, self.session.timeout).await?;
+        for (tp, end) in &mut written {
+            *end = limits.get(tp).map_or(*end, |limit| (*end).min(*limit));
+        }
         written.retain(|tp, end| from.get(tp).is_some_and(|from| from < end));
         let started_at = time::now();
         loop {

@@ -91,6 +91,9 @@ impl<'a> RecordPrinter<'a> {
     fn write(&mut self, record: &DecodedRecord<'_>, delivery_count: Option<i16>) -> io::Result<()> {
         let arguments = self.arguments;
         let out = &mut self.out;
+        if let Some(template) = &arguments.format {
+            return template.write(record, out);
+        }
         if arguments.output == OutputFormat::Json {
             return records::write_json(record, delivery_count, out);
         }

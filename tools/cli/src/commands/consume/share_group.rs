@@ -58,9 +58,9 @@ impl ConsumeArgs {
 
     /// Refuses to print aborted records that the user has not asked for. A member cannot leave them out by itself,
     /// because the broker does not mark what it delivers. The topic's first transaction can begin at any time.
-    async fn check_isolation(&self, session: &Session, group: &str) -> Result<(), CliError> {
-        let topic = session.cluster.topic(&self.topic, session.timeout).await?;
-        let partitions = topic.partitions.keys().map(|index| PartitionName::new(&self.topic, *index)).collect();
+    async fn check_isolation(&self, session: &Session, group: &str, name: &str) -> Result<(), CliError> {
+        let topic = session.cluster.topic(name, session.timeout).await?;
+        let partitions = topic.partitions.keys().map(|index| PartitionName::new(name, *index)).collect();
         let described = session.admin.describe_producers(&partitions, None).await?;
         let is_transactional = |producer: &ProducerDescription| {
             producer.transaction_start.is_some() || producer.coordinator_epoch != CoordinatorEpoch::UNKNOWN
@@ -69,20 +69,19 @@ impl ConsumeArgs {
             return Ok(());
         }
         Err(CliError::usage(format!(
-            "{} has transactions, and the share group delivers aborted records too: run `{}`, or add --isolation \
+            "{name} has transactions, and the share group delivers aborted records too: run `{}`, or add --isolation \
              read_uncommitted",
-            self.topic,
             set_config("share.isolation.level=read_committed", group)
         )))
     }
 
-    async fn share_partitions(&self, session: &Session, group: &str) -> Result<Dependency, CliError> {
-        let topic = session.cluster.topic(&self.topic, session.timeout).await?;
+    async fn share_partitions(&self, session: &Session, group: &str, name: &str) -> Result<Vec<String>, CliError> {
+        let topic = session.cluster.topic(name, session.timeout).await?;
         let key = |index: &PartitionIndex| {
             let tp = TopicPartition { topic_id: topic.topic_id, partition: *index };
             SharePartitionKey { group_id: group.to_owned(), tp }.to_string()
         };
-        Ok(Dependency::SharePartitions(topic.partitions.keys().map(key).collect()))
+        Ok(topic.partitions.keys().map(key).collect())
     }
 
     /// Consumes until the record limit or a termination signal.
@@ -92,14 +91,19 @@ impl ConsumeArgs {
             AcknowledgeArg::Release => AcknowledgeType::Release,
             AcknowledgeArg::Reject => AcknowledgeType::Reject,
         };
-        let state = session.watch(self.dependency(), self.share_partitions(session, group)).await?;
+        let mut keys = Vec::new();
+        for topic in &self.topics {
+            keys.extend(session.watch(self.dependency(topic), self.share_partitions(session, group, topic)).await?);
+        }
+        let state = Dependency::SharePartitions(keys);
         let may_get_aborted = self.isolation.is_none() && Box::pin(delivers_aborted_records(session, group)).await;
-        if may_get_aborted {
-            session.watch(self.dependency(), Box::pin(self.check_isolation(session, group))).await?;
+        let checked_topics = if may_get_aborted { &self.topics[..] } else { &[] };
+        for topic in checked_topics {
+            session.watch(self.dependency(topic), Box::pin(self.check_isolation(session, group, topic))).await?;
         }
         let mut printer = RecordPrinter::new(self, session, None)?;
         let options = ShareReader::options(group, self.max_records.is_some());
-        let reader = ShareReader::new(session.cluster.clone(), options, &self.topic, kind);
+        let reader = ShareReader::new(session.cluster.clone(), options, &self.topics, kind);
         let joining = Activity::default();
         let fetching = Activity::default();
         let loading = Activity::default();
@@ -116,8 +120,8 @@ impl ConsumeArgs {
                 is_served.set(!records.is_empty() || assignment.iter().all(|tp| has_connection(session, tp)));
                 if !records.is_empty() {
                     has_delivered.set(true);
-                    if may_get_aborted {
-                        Box::pin(self.check_isolation(session, group)).await?;
+                    for topic in checked_topics {
+                        Box::pin(self.check_isolation(session, group, topic)).await?;
                     }
                 }
                 printer.print_deliveries(&records)?;
@@ -126,9 +130,8 @@ impl ConsumeArgs {
             }
             Ok(())
         };
-        let leaders = self.dependency();
         let coordinator = Dependency::Groups(vec![group.to_owned()], Access::Read);
-        let work = session.watch_stream(&leaders, &fetching, session.watch_stream(&state, &loading, work));
+        let work = self.watch_leaders(session, &fetching, session.watch_stream(&state, &loading, work));
         let result = runtime::select! {
             result = session.watch_stream(&coordinator, &joining, work) => result,
             result = task::termination_requested() => result.map_err(CliError::from),

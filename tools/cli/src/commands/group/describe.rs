@@ -3,7 +3,7 @@
 use super::{group_failure, rebalances};
 use crate::{
     output::{self, CliError, OutputFormat},
-    session::{Access, Dependency},
+    session::{Access, Dependency, Session},
     transaction_hints,
 };
 use administration::consumer_groups::{ConsumerGroupService, PartitionLag, by_topic};
@@ -12,6 +12,7 @@ use client::{
     admin::{GroupDescription, GroupState, GroupType},
 };
 use collections::{SortedMap, SortedSet};
+use runtime::time;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ use std::time::Duration;
 /// has, or for JSON. Apache Kafka keeps no such history.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor group describe billing\n  gregor group describe --all --overview\n  gregor \
+    after_help = "Examples:\n  gregor group describe billing\n  gregor group describe billing --watch\n  gregor group describe --all --overview\n  gregor \
          group describe billing --members -o json\n  gregor group describe billing --rebalances\n  # Export the committed offsets for reset-offsets \
          --from-file:\n  gregor group describe billing -o json | jq -r '.[] | select(.current_offset) | [.topic, \
          .partition, .current_offset] | @csv'"
@@ -60,6 +61,10 @@ pub struct DescribeGroupsArgs {
     /// Show the recent rebalances: when, why, how long, and whom each waited for
     #[arg(long, conflicts_with_all = ["members", "overview", "tasks"])]
     rebalances: bool,
+    /// Print the description repeatedly at this interval, until interrupted
+    #[arg(short, long, value_parser = metadata::config::duration::parse, value_name = "DURATION")]
+    #[arg(num_args = 0..=1, default_missing_value = "1s")]
+    pub(super) watch: Option<Duration>,
 }
 
 type GroupDescriptions = SortedMap<String, GroupDescription>;
@@ -70,9 +75,30 @@ impl DescribeGroupsArgs {
         if self.all { Dependency::Brokers } else { Dependency::Groups(self.names.clone(), Access::Read) }
     }
 
+    /// Describes the groups again and again. After the first time it outlasts a failure, such as that of a coordinator.
+    pub async fn repeat(
+        &self,
+        session: &Session,
+        groups: &ConsumerGroupService,
+        format: OutputFormat,
+        interval: Duration,
+    ) -> Result<(), CliError> {
+        let describe = || session.watch(self.dependency(), self.run(groups, format));
+        describe().await?;
+        loop {
+            time::sleep(interval).await;
+            if format == OutputFormat::Table {
+                println!("\n{}", time::format_wall(time::wall_now()));
+            }
+            if let Err(error) = describe().await {
+                eprintln!("gregor: {error}");
+            }
+        }
+    }
+
     /// Prints the groups that could be described, and fails if any could not.
-    pub async fn run(self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
-        let names = if self.all { groups.group_ids(None).await? } else { self.names.into_iter().collect() };
+    pub async fn run(&self, groups: &ConsumerGroupService, format: OutputFormat) -> Result<(), CliError> {
+        let names = if self.all { groups.group_ids(None).await? } else { self.names.iter().cloned().collect() };
         let shows_lags = !(self.members || self.overview || self.tasks || self.rebalances);
         let adds_rebalances = shows_lags && !self.all && format == OutputFormat::Table;
         let outcomes = if self.rebalances || adds_rebalances {

@@ -186,7 +186,9 @@ fn print_topics(topics: &[StoredTopic], format: OutputFormat) -> Result<(), CliE
 }
 
 async fn create(session: &Session, topic: NewTopic) -> Result<(), CliError> {
-    for (name, outcome) in session.admin.create_topics(&[topic], false).await? {
+    let subject = format!("topic {}", topic.name);
+    let outcomes = session.admin.create_topics(&[topic], false).await;
+    for (name, outcome) in outcomes.map_err(|error| CliError::of_change(subject, error))? {
         if let Err(error) = outcome {
             return Err(session.topic_error(&name, &error).await);
         }

@@ -98,7 +98,9 @@ impl FaultArgs {
     /// The cluster lacks the proxy, or the fault cannot leave alone a node that has another one.
     pub(super) async fn check(&self, cluster: &LocalCluster) -> Result<(), CliError> {
         let Some(fault) = self.selected() else { return Ok(()) };
-        cluster.require_proxy_for(fault)?;
+        if fault.needs_proxy() {
+            cluster.require_proxy(fault.name())?;
+        }
         // Only `heal` ends a fault of the network, and it would end the user's own faults too.
         let needs_all_nodes = fault.needs_proxy() || fault.action == NodeAction::RollingRestart;
         match cluster.states().await.into_iter().find(|(_, state)| *state != NodeState::Running) {

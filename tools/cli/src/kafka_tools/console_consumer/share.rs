@@ -87,7 +87,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let (client, share) = configure(options, printer.is_limited())?;
     block_on_real(async {
         let cluster = Cluster::new(client.cluster);
-        let reader = ShareReader::new(cluster.clone(), share, topic, kind);
+        let reader = ShareReader::new(cluster.clone(), share, &[topic.to_owned()], kind);
         let work = async {
             cluster.topic(topic, METADATA_TIMEOUT).await?;
             while let Some(wanted) = printer.wanted() {

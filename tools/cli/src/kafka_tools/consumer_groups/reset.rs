@@ -162,8 +162,10 @@ fn reset_error(kind: GroupKind, error: &ResetError) -> CliError {
             kind,
             &format!("Cannot shift offset for partition {partition} since there is no current committed offset"),
         ),
-        ResetError::CommitRejected { error, .. } => command_error(kind, &broker_message(error)),
-        ResetError::Client(error) => client_error(kind, error),
+        ResetError::CommitFailed { error: error @ client::ClientError::Broker { .. }, .. } => {
+            command_error(kind, &broker_message(error))
+        }
+        ResetError::CommitFailed { error, .. } | ResetError::Client(error) => client_error(kind, error),
         ResetError::HasMembers { .. }
         | ResetError::WrongKind(..)
         | ResetError::UnknownTopic(_)
