@@ -806,13 +806,14 @@ def test_console_empties_all_partitions_or_none_and_exports_what_is_readable(sta
     expect(group.row("billing")).not_to_contain_text("days")
 
 
-def test_console_names_partitions_that_it_has_emptied_before_one_fails(start, visit):
+def test_console_names_partitions_that_it_has_emptied_before_one_fails(start, serve, visit):
     cluster = start("--faults")
     cluster("topic", "create", "orders", "-p", 3, "-r", 1)
     control = json.loads(cluster("cluster", "start", "-o", "json"))["http"]
     fault = {"api": "DeleteRecords", "topic": "orders", "partition": 1, "error": "REQUEST_TIMED_OUT", "times": -1}
     urllib.request.urlopen(f"{control}/v1/faults", json.dumps(fault | {"when": "after"}).encode()).close()
-    console = visit(cluster.url + "/topic?name=orders")
+    # The cluster's own console is exempt from request faults.
+    console = visit(serve("-b", cluster.bootstrap) + "/topic?name=orders")
     console.button("Empty")
     console.dialog.locator("[type=submit]").click()
     expect(console.dialog).to_contain_text("Partly done. Deleted the records of orders-0, orders-2; outcome unknown for orders-1")

@@ -119,7 +119,6 @@ pub fn explain(error: &ClientError) -> String {
         ErrorCode::TopicAlreadyExists => "a topic of this name already exists: choose another name".into(),
         ErrorCode::TopicDeletionDisabled => "the cluster deletes no topics: set delete.topic.enable=true".into(),
         ErrorCode::ThrottlingQuotaExceeded => "this user's quota of changes is used up: try again later".into(),
-        ErrorCode::InvalidReplicationFactor => format!("{said}: write from 1 replica to the number of brokers"),
         ErrorCode::MessageTooLarge => "the record is too large: raise the topic's max.message.bytes".into(),
         ErrorCode::PolicyViolation if message.is_none() => {
             "a policy of the cluster forbids it: the broker's log says which".into()
