@@ -157,7 +157,7 @@ pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, Scena
     scenario.check_size().map_err(too_large)?;
 
     let table = toml::Table::deserialize(Deserializer::from(root)).map_err(unparsed)?;
-    check_decoded(context.name, text, table.clone())?;
+    check_decoded(context.name, text, &table)?;
     let written = settings_in(table).into_keys();
     let mut origins: Origins = written.map(|path| (path.clone(), Origin::Scenario(path))).collect();
     if !origins.contains_key(&["cluster", "defaults"].map(String::from).to_vec()) {
@@ -219,14 +219,19 @@ pub fn sample_lines(path: &str, text: Result<String, String>) -> Result<Vec<Stri
 }
 
 /// Refuses a key or a value in which the reader of the file has replaced a byte. A comment may hold anything.
-fn check_decoded(name: &str, text: &str, parsed: toml::Table) -> Result<(), ScenarioError> {
+fn check_decoded(name: &str, text: &str, parsed: &toml::Table) -> Result<(), ScenarioError> {
+    let means_the_same = |other: &str| toml::from_str::<toml::Table>(other).ok().as_ref() == Some(parsed);
+    if !text.contains(char::REPLACEMENT_CHARACTER) || means_the_same(&text.replace(char::REPLACEMENT_CHARACTER, "")) {
+        return Ok(());
+    }
+
     // The line is the first one without whose replaced bytes the file would mean something else.
     let mut start = 0;
     for (number, line) in (1..).zip(text.split_inclusive('\n')) {
         let end = start + line.len();
         if line.contains(char::REPLACEMENT_CHARACTER) {
             let without = [&text[..start], &line.replace(char::REPLACEMENT_CHARACTER, ""), &text[end..]].concat();
-            if toml::from_str::<toml::Table>(&without).ok().as_ref() != Some(&parsed) {
+            if !means_the_same(&without) {
                 let message = format!("this line {NOT_UTF_8}");
                 return Err(ScenarioError { file: name.into(), line: Some(number), message });
             }
