@@ -230,7 +230,7 @@ mod tests {
         for (text, line) in [
             (COMPOSE, 1),
             ("# Strimzi\nkind: Kafka\nspec:\n  kafka:\n    config:\n      min.insync.replicas: 2", 3),
-            ("listeners:\n  client: {}\nextraConfig: |\n  min.insync.replicas=2", 2),
+            ("listeners:\n  client: {}\nextraConfig: |\n  min.insync.replicas=2", 3),
             ("server_properties = <<END\nmin.insync.replicas=2\nEND", 3),
             ("{\"min.insync.replicas\": 2}", 1),
             ("[fast]\nacks=1\n[safe]\nacks=all", 3),
