@@ -53,7 +53,8 @@ pub(super) fn misread_by_java(file: &InputFile) -> Option<Gap> {
         if !keys::is_known(name) && !name.starts_with("spring.") {
             continue;
         }
-        if line == 1 && file.mark.is_some() {
+        // Spring Boot's relaxed names leave out the characters of the mark.
+        if line == 1 && file.mark.is_some() && !name.starts_with("spring.") {
             let cause =
                 format!("Java takes the byte order mark for a part of the key {name}, and so ignores that line");
             return Some(gap(line, cause, save));

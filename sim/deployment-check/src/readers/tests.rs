@@ -8,7 +8,10 @@ use crate::{
 };
 use runtime::text::TextFile;
 
+// The folder `tests` has only deployments, which other tests go through.
+#[path = "compose/tests.rs"]
 mod compose;
+#[path = "spring/tests.rs"]
 mod spring;
 
 const COMPOSE: &str = include_str!("tests/compose-offsets-on-one-broker.yaml");
@@ -513,6 +516,7 @@ fn properties_that_java_reads_differently_are_open_question() {
         ("node.id=1\n\u{a0}min.insync.replicas=2", 1),
         ("node.id=1\nmin.insync.replicas=2\u{a0}", 1),
         ("\u{feff}acks=all", 1),
+        ("\u{feff}spring.kafka.producer.acks=all", 0),
         ("\u{feff}# Licensed\u{a0}\rnode.id=1\rReplication settings\rmin.insync.replicas=2", 0),
     ] {
         assert_eq!(gap_ids(&one("a.properties", text)), vec!["encoding"; gaps], "{text:?}");
