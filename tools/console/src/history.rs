@@ -185,9 +185,13 @@ impl ClusterHistory {
         for node in after.nodes.values() {
             let acted_until = self.acted_until.get(&node.id).copied();
             if acted_until.is_none_or(|until| until < before.at) {
-                self.record_start(node.id, before, after);
+                self.record_unseen_restart(node.id, before, after);
             }
-            if acted_until.is_none_or(|until| until < after.at) {
+            // A process that is just starting looks as if it had been killed.
+            let is_down = |node: &NodeStatus| node.condition == NodeCondition::Faulty(NodeState::Down);
+            let has_fault = self.faults.iter().any(|fault| fault.node == node.id && fault.to.is_none());
+            let stays_down = has_fault && is_down(node) && before.nodes.get(&node.id).is_some_and(is_down);
+            if !stays_down && acted_until.is_none_or(|until| until < after.at) {
                 self.set_fault(node.id, fault_of(node, after), after.at, before);
             }
             if before.nodes.get(&node.id).is_some_and(|earlier| earlier.is_fenced != node.is_fenced) {
@@ -208,16 +212,13 @@ impl ClusterHistory {
         }
     }
 
-    /// If a local node has another process, ends the time in which it was down, even if no sample has seen that.
-    fn record_start(&mut self, node: i32, before: &ClusterSnapshot, after: &ClusterSnapshot) {
+    /// Adds the restart of a local node that no sample has seen down, but that has another process.
+    fn record_unseen_restart(&mut self, node: i32, before: &ClusterSnapshot, after: &ClusterSnapshot) {
         let pid = |cluster: &ClusterSnapshot| cluster.local.as_ref()?.pids.get(&node).copied();
-        if pid(before).zip(pid(after)).is_none_or(|(earlier, later)| earlier == later) {
-            return;
-        }
-        if before.nodes.get(&node).is_some_and(|earlier| earlier.condition != NodeCondition::Faulty(NodeState::Down)) {
+        if pid(before).zip(pid(after)).is_some_and(|(earlier, later)| earlier != later) {
             self.set_fault(node, Some(FaultCause::Known(FaultKind::Restart)), before.at, before);
+            self.set_fault(node, None, after.at, before);
         }
-        self.set_fault(node, None, after.at, before);
     }
 
     /// Makes `cause` the only fault of a node from `at` on. `cluster` has the roles before it.
@@ -345,7 +346,7 @@ mod tests {
 
     #[test]
     fn each_restart_is_a_period_even_between_two_samples() {
-        let sample = |at, pid| {
+        let sample = |at, pid: Option<i32>| {
             let nodes = LocalNodes {
                 states: SortedMap::new(),
                 ports: SortedMap::new(),
@@ -357,7 +358,7 @@ mod tests {
                 nodes,
                 quorum: QuorumState::Unknown,
                 racks: SortedMap::new(),
-                pids: [(2, pid)].into(),
+                pids: pid.map(|pid| (2, pid)).into_iter().collect(),
                 stopped: [2].into(),
                 directory: String::new(),
                 has_proxy: false,
@@ -366,11 +367,16 @@ mod tests {
         };
         let mut history = ClusterHistory::default();
         for began_at in [10, 13] {
-            history.begin_injection(FaultKind::Restart, 2, began_at, &sample(5, 100));
+            history.begin_injection(FaultKind::Restart, 2, began_at, &sample(5, Some(100)));
             history.end_injection(2, began_at, began_at + 2, false);
         }
-        let samples =
-            [sample(5, 100), sample(20, 102), sample(30, 103), with_down(sample(40, 103), 2), sample(50, 104)];
+        let samples = [
+            sample(5, Some(100)),
+            sample(20, Some(102)),
+            sample(30, Some(103)),
+            with_down(sample(40, None), 2),
+            sample(50, Some(104)),
+        ];
         for pair in samples.windows(2) {
             history.record_cluster(&pair[0], &pair[1], pair[1].at);
         }

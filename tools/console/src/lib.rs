@@ -89,8 +89,8 @@ pub struct LocalObservation {
     pub quorum: QuorumState,
     /// The rack of each node that has one.
     pub racks: SortedMap<i32, String>,
-    /// The id of each node's latest process, which changes with every start.
-    pub pids: SortedMap<i32, u32>,
+    /// The process of each node that has one.
+    pub pids: SortedMap<i32, i32>,
     /// The nodes whose latest process has been asked to shut down.
     pub stopped: SortedSet<i32>,
     /// The absolute path of the cluster's directory.

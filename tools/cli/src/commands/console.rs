@@ -24,7 +24,7 @@ use std::{
     pin::Pin,
     process::ExitCode,
 };
-use supervisor::{ControlClient, FailureKind, LocalCluster, SupervisorError, cannot_listen, detached};
+use supervisor::{ControlClient, FailureKind, LocalCluster, NodeState, SupervisorError, cannot_listen, detached};
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -155,14 +155,18 @@ impl LocalControl for LocalDirectory {
         Box::pin(async {
             let cluster = LocalCluster::open(&self.0).ok()?;
             let nodes = health::observe(&cluster).await;
+            // These must agree with the states, so they do not wait for the controllers.
+            let running = cluster.ids().into_iter().filter(|id| nodes.states.get(id) != Some(&NodeState::Down));
+            let pids = running.filter_map(|id| Some((id, cluster.pid(id)?.as_raw_nonzero().get()))).collect();
+            let stopped = cluster.ids().into_iter().filter(|id| cluster.was_stopped(*id)).collect();
             let quorum = nodes.quorum(cluster.active_controller()).await;
             let racks = cluster.nodes.iter().filter_map(|node| Some((node.id, node.rack.clone()?))).collect();
             Some(LocalObservation {
                 nodes,
                 quorum,
                 racks,
-                pids: cluster.ids().into_iter().filter_map(|id| Some((id, cluster.latest_pid(id)?))).collect(),
-                stopped: cluster.ids().into_iter().filter(|id| cluster.was_stopped(*id)).collect(),
+                pids,
+                stopped,
                 directory: self.0.display().to_string(),
                 has_proxy: cluster.has_proxy(),
             })

@@ -72,14 +72,9 @@ impl LocalCluster {
         }
     }
 
-    /// Returns the id of a node's latest process, even if that has exited.
-    pub fn latest_pid(&self, id: i32) -> Option<u32> {
-        self.read_pid(id, PID_FILE)
-    }
-
     /// Returns whether a node's latest process has been asked to shut down, which one that was killed has not.
     pub fn was_stopped(&self, id: i32) -> bool {
-        self.read_pid(id, STOPPED_FILE).is_some_and(|stopped| Some(stopped) == self.latest_pid(id))
+        self.read_pid(id, STOPPED_FILE).is_some_and(|stopped: u32| Some(stopped) == self.read_pid(id, PID_FILE))
     }
 
     fn read_pid<T: std::str::FromStr>(&self, id: i32, file: &str) -> Option<T> {
