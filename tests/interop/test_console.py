@@ -536,7 +536,7 @@ def test_console_shows_rebalances_and_deletes_group(start, visit, protocol):
     console.audit("delete-group")
     console.dialog.locator("[type=submit]").click()
     expect(console.dialog).to_contain_text("The group has members: stop them first")
-    console.button("Cancel", console.dialog)
+    console.button("Close", console.dialog)
     for member in members:
         member.close()
     expect(rows.first).to_contain_text(" left")

@@ -39,6 +39,9 @@ workload = [{ kind = "produce", topic = "orders" }]
 timeline = [{ at = "1s", fault = "power-loss", node = "leader of orders-0", duration = "14s" }]
 expect.write_outage = "1s"
 """
+#: It would run a script, or end the data of the page, if it were not escaped.
+HOSTILE = '"><img src=x onerror=alert(1)></script><!--<script>alert(2)</script>'
+HOSTILE_NAMES = SCENARIO.replace('"billing"', f"'{HOSTILE}'").replace('"A member is away from 2 s to 7 s"', f"'{HOSTILE}'")
 TRANSACTIONS = """
 title = "A broker loses power under transactions and a share group"
 duration = "5s"
@@ -127,6 +130,14 @@ def test_each_chart_shows_the_state_by_click_and_by_key_and_keeps_its_place(page
         assert float(page.url.split("#at=")[1]) > clicked and canvas.bounding_box()["y"] == top, name
         page.keyboard.press("Escape")
         expect(state).to_be_hidden()
+
+
+@pytest.mark.parametrize("scenario", [HOSTILE_NAMES], ids=["hostile"])
+def test_title_and_name_of_group_are_shown_as_text(page):
+    expect(page.locator("#owners .toolbar")).to_contain_text(f"Group {HOSTILE}: 2 rebalances")
+    page.locator(".rebalances tr").nth(1).press("Enter")
+    expect(page.get_by_role("region", name="State")).to_contain_text(HOSTILE)
+    assert HOSTILE in page.title() and page.locator("img").count() == 0
 
 
 def test_line_of_the_log_stays_where_it_is_clicked(page):
