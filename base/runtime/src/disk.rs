@@ -397,8 +397,22 @@ impl Disk {
         }
     }
 
+    /// Sets a barrier in a directory: a later creation, rename or removal survives a power loss only together with all
+    /// earlier ones. The journals of ext4 and XFS keep that order anyway. On another file system this call blocks for an
+    /// fsync. A missing directory is not an error.
+    ///
+    /// # Errors
+    /// As [`Self::sync_directory`].
+    pub fn order_changes(&self, path: &str) -> io::Result<()> {
+        match either!(&self.0, Backend, real => real.order_changes(path), disk => disk.order_changes(path)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            ordered => ordered,
+        }
+    }
+
     /// Replaces a small file atomically and durably, so that a crash leaves either the old or the new contents: writes
-    /// `<path>.tmp`, syncs it, renames it and syncs the directory.
+    /// `<path>.tmp`, syncs it, renames it and syncs the directory. The new contents survive a power loss only together with
+    /// the earlier changes of that directory.
     ///
     /// # Errors
     /// Any I/O error. The old contents remain, unless only the directory sync failed.
@@ -420,6 +434,7 @@ impl Disk {
                     file.truncate(0)?;
                     file.append(&contents)?;
                     file.sync().await?;
+                    disk.order_changes(parent(&path))?;
                     disk.rename(&temporary, &path)?;
                     disk.sync_directory(parent(&path)).await
                 }

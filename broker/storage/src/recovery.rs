@@ -36,7 +36,7 @@ use crate::{
     markers::Marker,
     offset_index::OffsetIndex,
     producer_state::ProducerState,
-    segment::{Segment, corrupt, stem, suffixes},
+    segment::{Segment, corrupt, file_order::remove_segment, stem},
     stray::{SegmentTail, StrayCopy},
 };
 use collections::SortedSet;
@@ -273,15 +273,6 @@ async fn cut_torn_tail(log: &Log, torn: Vec<(Offset, u64)>) -> Result<u64, LogEr
     log.active().file.truncate(log.active().size).map_err(failed)?;
     log.active().file.sync().await.map_err(failed)?;
     Ok(copy.size())
-}
-
-/// Deletes a segment's log file, indexes and producer snapshot.
-pub(crate) fn remove_segment(disk: &Disk, directory: &str, base: Offset) -> Result<(), LogError> {
-    let stem = stem(directory, base);
-    for suffix in suffixes().chain(["snapshot"]) {
-        remove_if_present(disk, &format!("{stem}.{suffix}"))?;
-    }
-    Ok(())
 }
 
 fn emit_opened(log: &Log, truncated_bytes: u64) {

@@ -4,6 +4,7 @@
 //! with the log file, the segment is scanned from its start.
 
 mod damage;
+pub(crate) mod file_order;
 mod headers;
 mod index_files;
 
@@ -98,7 +99,7 @@ pub(crate) fn stem(directory: &str, base_offset: Offset) -> String {
     format!("{directory}/{:020}", base_offset.0)
 }
 
-/// Returns the suffixes of all files of a segment, in the order in which they are deleted.
+/// Returns the suffixes of all files of a segment.
 pub(crate) fn suffixes() -> impl Iterator<Item = &'static str> {
     ["log"].into_iter().chain(INDEX_SUFFIXES)
 }

@@ -23,7 +23,7 @@ use crate::{
     gap_index::is_lost,
     producer_state::AbortedTransaction,
     recovery::{read_if_present, remove_if_present, write_file},
-    segment::Segment,
+    segment::{Segment, file_order},
 };
 use bytes::{Buf, BufMut};
 use protocol::{
@@ -264,20 +264,20 @@ impl TransactionIndex {
             return Ok(Vec::new());
         }
         let [index, checksum] = [TXN_INDEX, TXN_CHECKSUM].map(|name| format!("{stem}.{name}{suffix}"));
-        // The checksum file is created first: an index without one is trusted.
-        match &self.entries {
-            Entries::Stored(..) => Ok(Vec::new()),
-            Entries::Unknown => Ok(vec![write_file(disk, &checksum, &[])?]),
-            Entries::Memory(bytes) => {
-                let mut files = vec![write_file(disk, &checksum, &checksums(bytes, segment))?];
-                if bytes.is_empty() {
-                    remove_if_present(disk, &index)?;
-                } else {
-                    files.push(write_file(disk, &index, bytes)?);
-                }
-                Ok(files)
-            }
+        let (contents, entries) = match &self.entries {
+            Entries::Stored(..) => return Ok(Vec::new()),
+            Entries::Unknown => (Vec::new(), None),
+            Entries::Memory(bytes) => (checksums(bytes, segment), Some(bytes)),
+        };
+        // The checksum file is created first: without it, recovery trusts an index, and the lack of one.
+        let mut files = vec![write_file(disk, &checksum, &contents)?];
+        file_order::order_changes(disk, stem.rsplit_once('/').map_or("", |(directory, _)| directory))?;
+        match entries {
+            Some(bytes) if bytes.is_empty() => remove_if_present(disk, &index)?,
+            Some(bytes) => files.push(write_file(disk, &index, bytes)?),
+            None => {}
         }
+        Ok(files)
     }
 
     /// Like [`Self::write`], but later lookups read the file.

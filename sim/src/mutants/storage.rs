@@ -19,6 +19,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 200,
     },
     Mutant {
+        name: "directory-changes-are-not-ordered",
+        source: "Pillai et al., All File Systems Are Not Created Equal, 2014",
+        about: "the renames and removals of segments survive a power loss in any order",
+        expected: &["recovery_keeps_synced"],
+        seeds_max: 2000,
+    },
+    Mutant {
         name: "append-after-failure",
         source: "KAFKA-3955, KIP-112",
         about: "a log accepts appends after a failed write",

@@ -4,7 +4,7 @@
 //! journal commit. It also writes all other dirty pages of the file system, so it is cheaper only if there are few.
 
 use super::real::RealDisk;
-use std::{fs, io};
+use std::{fs, io, path::Path};
 
 /// The most data that may be waiting for the device, in KiB. The syncs of the metadata log may queue behind it, for a
 /// second on a slow cloud disk.
@@ -31,7 +31,7 @@ impl<'a> FileSystemSync<'a> {
         }
 
         let root = disk.call_at("", |path| fs::File::open(path)).ok()?;
-        let is_supported = disk.health.call(|| is_ext4_or_xfs(&root)).ok()?;
+        let is_supported = disk.call_at("", is_ext4_or_xfs).ok()?;
         is_supported.then_some(Self { disk, root })
     }
 
@@ -48,9 +48,9 @@ impl<'a> FileSystemSync<'a> {
     }
 }
 
-fn is_ext4_or_xfs(file: &fs::File) -> io::Result<bool> {
+pub(super) fn is_ext4_or_xfs(path: &Path) -> io::Result<bool> {
     // `EXT4_SUPER_MAGIC` and `XFS_SUPER_MAGIC` in statfs(2). The type of the field depends on the platform.
-    Ok(matches!(rustix::fs::fstatfs(file)?.f_type, 0xef53 | 0x5846_5342))
+    Ok(matches!(rustix::fs::statfs(path)?.f_type, 0xef53 | 0x5846_5342))
 }
 
 #[cfg(target_os = "linux")]

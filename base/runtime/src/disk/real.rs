@@ -1,5 +1,6 @@
 //! The real disk: a directory of the host's file system, its open files, and the threads for its blocking I/O.
 
+use super::file_system_sync::is_ext4_or_xfs;
 use super::health::{self, DiskHealth};
 use super::shared_syncs::DirectoryCommits;
 use super::{DirEntry, DiskWork, OpenMode, parent};
@@ -314,6 +315,11 @@ impl RealDisk {
         })
     }
 
+    pub fn order_changes(&self, path: &str) -> io::Result<()> {
+        let keeps_order = self.call_at(path, is_ext4_or_xfs)?;
+        if keeps_order { Ok(()) } else { self.sync_directory(path) }
+    }
+
     pub async fn write_atomically(self: Arc<Self>, path: String, contents: Vec<u8>) -> io::Result<()> {
         let guard = self.replacement_lock(&path).lock_owned().await;
         let disk = self.clone();
@@ -328,6 +334,7 @@ impl RealDisk {
     fn replace(&self, path: &str, contents: &[u8]) -> io::Result<()> {
         self.write_temporary(path, contents, |file| self.timed_sync(|| file.sync_data()))?;
         self.health.record_sync();
+        self.order_changes(parent(path))?;
         self.rename_temporary(path)?;
         self.sync_directory(parent(path))
     }

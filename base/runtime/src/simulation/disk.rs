@@ -1,14 +1,16 @@
 //! A simulated disk that survives its node's crashes and distinguishes written from synced data.
 //!
 //! A process crash keeps all written data, because the page cache belongs to the kernel. [`SimDisk::power_loss`] keeps
-//! the synced data and a random part of the rest. Directories behave similarly: a random prefix of the creations,
-//! renames and removals since the last sync survives, each atomically. A file whose directory entry is lost is lost
-//! too, even if its contents were synced. [`DiskFaults`] can be set while the node runs. Draws are keyed by file and
-//! kind of operation, so that an additional operation on one file does not change the faults of another.
+//! the synced data and a random part of the rest, and so it does with the changes of a directory ([`directory`]). A file
+//! whose directory entry is lost is lost too, even if its contents were synced.
+//!
+//! [`DiskFaults`] can be set while the node runs. Draws are keyed by file and kind of operation, so that an additional
+//! operation on one file does not change the faults of another.
 
 mod case;
 mod contents;
 mod copying;
+mod directory;
 mod faults;
 mod file;
 mod hanging;
@@ -18,7 +20,7 @@ pub use faults::{DiskFaults, FileCorruption};
 pub(crate) use file::as_if_cached;
 pub use image::{DirectoryImage, EntryChange, FileImage};
 
-use self::{contents::FileContents, faults::DiskDraw};
+use self::{contents::FileContents, directory::Directory, faults::DiskDraw};
 use super::{
     ProcessId, between, chance, check_alive, count_fault, draw, earliest_send_time,
     errors::{EIO, ENOSPC, io_error},
@@ -29,9 +31,8 @@ use crate::{
     lock, observe,
     sync::Notify,
 };
-use collections::{SortedMap, SortedSet};
+use collections::SortedMap;
 use std::{
-    collections::VecDeque,
     fmt, io,
     sync::{Arc, Mutex},
 };
@@ -71,26 +72,6 @@ struct DiskState {
 enum Inode {
     File(Arc<Mutex<FileContents>>),
     Directory(Arc<Mutex<Directory>>),
-}
-
-#[derive(Default)]
-struct Directory {
-    /// The entries visible to the running system.
-    names: SortedMap<String, Inode>,
-    /// The entries that are durable on the device.
-    durable: SortedMap<String, Inode>,
-    /// Changes since the last sync, in order.
-    pending: VecDeque<DirectoryChange>,
-    /// The number of changes that have left `pending`. A sync uses it to identify the changes that preceded it.
-    persisted: u64,
-    /// The names of the files that [`SimDisk::corrupt`] has ever changed or removed here.
-    corrupted: SortedSet<String>,
-}
-
-/// One atomic change of a directory. A rename both removes and adds an entry.
-struct DirectoryChange {
-    removed: Option<String>,
-    added: Option<(String, Inode)>,
 }
 
 /// A process's handle to an open simulated file.
@@ -177,13 +158,7 @@ impl SimDisk {
             Inode::Directory(directory) => {
                 let children = {
                     let directory = &mut *lock(directory);
-                    if !directory.pending.is_empty() {
-                        let all = directory.pending.len() as u64;
-                        directory.persist(draw("disk.power-loss", self.key, key) % (all + 1));
-                        directory.persisted += directory.pending.len() as u64;
-                        directory.pending.clear();
-                    }
-                    directory.names = directory.durable.clone();
+                    directory.power_loss(|purpose| draw(purpose, self.key, key));
                     directory.names.clone()
                 };
                 for (name, child) in &children {
@@ -429,9 +404,14 @@ impl SimDisk {
         if self.should_inject(DiskDraw::Sync, file, faults.sync_error) {
             return self.fail_with(EIO);
         }
-        let directory = &mut *lock(&directory);
-        let count = until.saturating_sub(directory.persisted);
-        directory.persist(count);
+        lock(&directory).persist_until(until);
+        Ok(())
+    }
+
+    pub(crate) fn order_changes(&self, path: &str) -> io::Result<()> {
+        self.check()?;
+        let directory = self.find_directory(&self.stored_path(path))?;
+        lock(&directory).add_barrier();
         Ok(())
     }
 
@@ -482,49 +462,6 @@ fn path_key(parent_key: u64, path: &str) -> u64 {
             prf(key, &[u64::from_le_bytes(word)])
         })
     })
-}
-
-impl Directory {
-    fn change(&mut self, removed: Option<String>, added: Option<(String, Inode)>) {
-        let change = DirectoryChange { removed, added };
-        change.apply(&mut self.names);
-        self.pending.push_back(change);
-    }
-
-    /// Returns the total number of changes, pending ones included.
-    fn changes(&self) -> u64 {
-        self.persisted + self.pending.len() as u64
-    }
-
-    /// Makes the first `count` pending changes durable.
-    fn persist(&mut self, count: u64) {
-        for _ in 0..count {
-            let Some(change) = self.pending.pop_front() else { return };
-            change.apply(&mut self.durable);
-            self.persisted += 1;
-        }
-    }
-
-    /// Removes all entries recursively.
-    fn clear(&mut self) {
-        for (name, inode) in self.names.clone() {
-            if let Inode::Directory(inner) = inode {
-                lock(&inner).clear();
-            }
-            self.change(Some(name), None);
-        }
-    }
-}
-
-impl DirectoryChange {
-    fn apply(&self, names: &mut SortedMap<String, Inode>) {
-        if let Some(removed) = &self.removed {
-            names.remove(removed);
-        }
-        if let Some((name, inode)) = &self.added {
-            names.insert(name.clone(), inode.clone());
-        }
-    }
 }
 
 impl Drop for SimLock {

@@ -1,8 +1,8 @@
 //! The log's side of compaction ([`crate::cleaner`]): the cleanable range, and the swap of cleaned segments for old
 //! ones.
 //!
-//! The swap is a sequence of renames, of which a crash preserves a prefix. Until the new log file has its `.swap` name
-//! the old segments are intact; after that, recovery completes the swap (`LocalLog.replaceSegments`,
+//! The swap is a sequence of renames, whose order a power loss preserves ([`file_order`]). Until the new log file has its
+//! `.swap` name the old segments are intact; after that, recovery completes the swap (`LocalLog.replaceSegments`,
 //! `LogLoader.removeTempFilesAndCollectSwapFiles`).
 
 use super::{Log, deletion::DeletedFiles};
@@ -18,7 +18,7 @@ use crate::{
     event::LogEvent,
     inspection::{LogClaim, Rewrite},
     markers::Marker,
-    segment::{INDEX_SUFFIXES, Segment},
+    segment::{Segment, file_order},
 };
 use protocol::{
     ids::{Offset, WallMillis},
@@ -261,14 +261,15 @@ impl Log {
     }
 
     fn rename_all(&self, segment: &Segment, from: &str, to: &str) -> Result<(), LogError> {
-        // The log file comes last and commits the swap, because indexes can be rebuilt.
-        for suffix in INDEX_SUFFIXES.into_iter().chain(["log"]).filter(|suffix| segment.has_file(suffix)) {
+        file_order::rename_segment_with((&self.disk, &self.directory), |suffix| {
+            if !segment.has_file(suffix) {
+                return Ok(());
+            }
             let path = segment.path(suffix);
             let from = format!("{path}{from}");
             let to = format!("{path}{to}");
-            self.disk.rename(&from, &to).map_err(|error| LogError::io("rename", from, error))?;
-        }
-        Ok(())
+            self.disk.rename(&from, &to).map_err(|error| LogError::io("rename", from, error))
+        })
     }
 
     /// Returns the task that makes the swaps of a compaction durable. Call it after the last swap, await the task, and

@@ -21,7 +21,7 @@ use crate::{
     producer_state::ProducerState,
     recovery,
     scanner::{BatchConstraints, Found, SegmentFacts, SegmentScanner},
-    segment::Damage,
+    segment::{Damage, file_order},
 };
 use bytes::BytesMut;
 use protocol::{
@@ -250,6 +250,7 @@ impl Log {
         let name = &*self.directory;
         let complete = &*directory::replacement_name(&self.directory);
         for (from, to) in [(copy, complete), (name, retired), (complete, name)] {
+            file_order::order_changes(&self.disk, "")?;
             self.disk.rename(from, to).map_err(|error| LogError::io("rename", from, error))?;
         }
         let mut log = recovery::reopen(self, now)?;

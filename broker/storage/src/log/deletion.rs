@@ -15,7 +15,7 @@ use crate::{
     inspection::Rewrite,
     recovery,
     retention::{self, RetentionCandidate},
-    segment::{Segment, stem, suffixes},
+    segment::{Segment, file_order},
 };
 use protocol::ids::{Offset, WallMillis};
 use runtime::{disk::Disk, mutant};
@@ -164,15 +164,15 @@ impl Log {
         keeps_snapshot: bool,
         deleted: &mut DeletedFiles,
     ) -> Result<(), LogError> {
-        for suffix in suffixes().chain((!keeps_snapshot).then_some("snapshot")) {
-            let from = format!("{}.{suffix}", stem(&self.directory, base));
+        file_order::remove_segment_with((&self.disk, &self.directory), base, keeps_snapshot, |from| {
             let to = format!("{from}{DELETED_SUFFIX}");
             match self.disk.rename(&from, &to) {
                 Ok(()) => deleted.0.push(to),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(LogError::io("rename", from, error)),
             }
-        }
+            Ok(())
+        })?;
         if !keeps_snapshot {
             self.snapshots.remove(&base);
         }

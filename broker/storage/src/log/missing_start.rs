@@ -8,7 +8,11 @@
 //! or all of them, is always damaged.
 
 use super::Log;
-use crate::{directory, error::LogError, recovery, segment::Segment};
+use crate::{
+    directory,
+    error::LogError,
+    segment::{Segment, file_order},
+};
 use collections::SortedSet;
 use protocol::ids::{Offset, WallMillis};
 use protocol::topic_name;
@@ -79,7 +83,7 @@ impl Log {
     fn replace_segments_below(&mut self, below: Offset, now: WallMillis) -> Result<(), LogError> {
         let count = self.segments.partition_point(|segment| segment.base_offset < below);
         for segment in &self.segments[..count] {
-            recovery::remove_segment(&self.disk, &self.directory, segment.base_offset)?;
+            file_order::remove_segment(&self.disk, &self.directory, segment.base_offset)?;
             self.snapshots.remove(&segment.base_offset);
         }
         let base = self.segments[0].base_offset;

@@ -16,7 +16,7 @@ use crate::{
     inspection::Rewrite,
     producer_state::ProducerState,
     recovery,
-    segment::{BatchBoundary, BatchLookup, Segment, corrupt, stem, suffixes},
+    segment::{BatchBoundary, BatchLookup, Segment, corrupt, file_order, stem},
 };
 use protocol::ids::{Offset, WallMillis};
 use runtime::{disk::OpenMode, mutant};
@@ -228,6 +228,7 @@ impl Log {
     fn restart_at(&mut self, offset: Offset, now: WallMillis) -> Result<(), LogError> {
         self.abort_compaction(offset);
         self.mark_truncated(Offset::ZERO)?;
+        file_order::order_changes(&self.disk, &self.directory)?;
         // Delete the epoch checkpoint before any segment: otherwise it would make recovery treat the deleted segments
         // as lost.
         recovery::remove_if_present(&self.disk, &format!("{}/{EPOCHS_FILE}", self.directory))?;
@@ -235,7 +236,10 @@ impl Log {
         self.remove_snapshots(|_| true)?;
         // On an I/O error keep the old segment list: the log goes offline, but callers still read its end offset.
         self.remove_segments(self.segments.iter().map(|segment| segment.base_offset).collect())?;
+        // Neither a file of the old log nor a new snapshot may be found without the steps in between.
+        file_order::order_changes(&self.disk, &self.directory)?;
         self.segments = vec![Segment::open(&self.disk, &self.directory, offset, OpenMode::CreateNew, now)?];
+        file_order::order_changes(&self.disk, &self.directory)?;
         self.log_start_offset = offset;
         self.is_read_only = false;
         self.epochs.truncate_from_end(Offset::ZERO);
@@ -306,11 +310,8 @@ impl Log {
     fn remove_segments(&mut self, bases: Vec<Offset>) -> Result<(), LogError> {
         // Delete in reverse order, so that a crash at any point leaves no gap.
         for base in bases.into_iter().rev() {
-            let stem = stem(&self.directory, base);
-            for suffix in suffixes() {
-                recovery::remove_if_present(&self.disk, &format!("{stem}.{suffix}"))?;
-            }
-            self.remove_snapshots(|offset| offset == base)?;
+            file_order::remove_segment(&self.disk, &self.directory, base)?;
+            self.snapshots.remove(&base);
             self.durability.dir_changed();
         }
         Ok(())

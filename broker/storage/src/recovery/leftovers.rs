@@ -2,14 +2,15 @@
 //!
 //! A `.cleaned` file is incomplete and a `.deleted` file awaits deletion; both are removed. A `.swap` segment is
 //! complete and replaces the segments whose offsets it covers (`LogLoader.removeTempFilesAndCollectSwapFiles`): they
-//! are deleted, and it is renamed. Its `.log` file is renamed last, so an interrupted swap can be repeated.
+//! are deleted, and it is renamed. Its `.log` file is renamed last, so an interrupted swap can be repeated, and
+//! [`file_order`] keeps these steps in order through a power loss.
 
 use super::{LogLoader, parse_offset, remove_if_present};
 use crate::{
     cleaner::SWAP_SUFFIX,
     error::LogError,
     markers::Marker,
-    segment::{HeaderIterator, INDEX_SUFFIXES, stem, suffixes},
+    segment::{HeaderIterator, INDEX_SUFFIXES, file_order, stem},
     transaction_index::{TXN_CHECKSUM, TXN_INDEX},
 };
 use protocol::ids::Offset;
@@ -37,7 +38,20 @@ impl LogLoader {
         let FileListing { bases, indexes, .. } = listing;
         let is_orphan = |(base, _): &(Offset, String)| bases.binary_search(base).is_err();
         self.orphans = indexes.into_iter().filter(is_orphan).collect();
+        self.remove_higher_truncation_markers()?;
         Ok(bases)
+    }
+
+    /// A power loss can undo the removal of one marker and keep the creation of the next. A log knows only the lowest.
+    fn remove_higher_truncation_markers(&mut self) -> Result<(), LogError> {
+        let lowest = self.truncated_to();
+        for marker in &self.markers {
+            if matches!(marker, Marker::Truncated(to) if Some(*to) != lowest) {
+                marker.remove(&self.disk, &self.directory)?;
+                self.dir_changed = true;
+            }
+        }
+        Ok(())
     }
 
     /// Deletes index files that have no segment. Called only after recovery has established which segments were lost.
@@ -106,23 +120,23 @@ impl LogLoader {
         let is_from_kafka =
             |end: &Offset| !self.has(Marker::Compacted) && bases.last().is_some_and(|active| end <= active);
         let end = end.or(stored_end.filter(is_from_kafka)).unwrap_or(base).max(base.plus(1));
+        let place = (&self.disk, &*self.directory);
         for replaced in bases.iter().filter(|replaced| base <= **replaced && **replaced < end) {
-            let is_first = *replaced == base;
-            let stem = super::stem(&self.directory, *replaced);
-            for suffix in suffixes().chain((!is_first).then_some("snapshot")) {
-                remove_if_present(&self.disk, &format!("{stem}.{suffix}"))?;
-            }
+            let keeps_snapshot = *replaced == base;
+            file_order::remove_segment_with(place, *replaced, keeps_snapshot, |path| {
+                remove_if_present(&self.disk, &path)
+            })?;
         }
-        // If a new index file was lost, the old one must not be mistaken for it.
-        for suffix in INDEX_SUFFIXES.into_iter().chain(["log"]) {
+        file_order::rename_segment_with(place, |suffix| {
             let to = format!("{stem}.{suffix}");
             let from = format!("{to}{SWAP_SUFFIX}");
             if self.disk.exists(&from) {
-                self.disk.rename(&from, &to).map_err(|error| LogError::io("rename", from, error))?;
+                self.disk.rename(&from, &to).map_err(|error| LogError::io("rename", from, error))
             } else {
-                remove_if_present(&self.disk, &to)?;
+                // If a new index file was lost, the old one must not be mistaken for it.
+                remove_if_present(&self.disk, &to)
             }
-        }
+        })?;
         self.dir_changed = true;
         Ok(())
     }

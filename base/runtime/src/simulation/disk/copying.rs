@@ -23,9 +23,7 @@ impl Inode {
                 let Directory { names, corrupted, .. } = &*lock(directory);
                 let names: collections::SortedMap<String, Self> =
                     names.iter().map(|(name, node)| (name.clone(), node.copy())).collect();
-                let copy =
-                    Directory { durable: names.clone(), names, corrupted: corrupted.clone(), ..Directory::default() };
-                Self::Directory(Arc::new(Mutex::new(copy)))
+                Self::Directory(Arc::new(Mutex::new(Directory::synced(names, corrupted.clone()))))
             }
         }
     }

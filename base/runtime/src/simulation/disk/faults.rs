@@ -31,7 +31,7 @@ pub struct DiskFaults {
     /// An attempt to acquire a [`crate::disk::DiskLock`] finds it stalled, for the next 1 ms to 4 s. The disk's other
     /// locks and its operations work.
     pub stalled_lock: u64,
-    /// Writes and creations fail with ENOSPC.
+    /// Writes and creations fail with ENOSPC. Every other write first takes the space that is left for a part of its data.
     pub no_space: bool,
     /// All operations fail with EIO, as if the disk had been unplugged.
     pub offline: bool,
@@ -86,6 +86,7 @@ pub(super) enum DiskDraw {
     LockStall,
     LockStallTime,
     LockLoss,
+    LastBlock,
 }
 
 impl DiskDraw {
@@ -101,6 +102,7 @@ impl DiskDraw {
             Self::SlowAppend | Self::SlowAppendTime => "disk slow append",
             Self::LockStall | Self::LockStallTime => "disk stalled lock",
             Self::LockLoss => "disk lost lock",
+            Self::LastBlock => "disk full",
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reads, writes and syncs of an open simulated file, with fault injection.
 
-use super::contents::SyncToken;
+use super::contents::{FileContents, SyncToken};
 use super::faults::{DiskDraw, DiskFaults};
 use super::{EIO, ENOSPC, Inode, SimFile, lock};
 use crate::simulation::{between, check_alive, count_fault, local_wall, stall};
@@ -44,6 +44,9 @@ impl SimFile {
         contents.modified = local_wall(process);
         if faults.no_space {
             count_fault("disk full");
+            if self.disk.draw(DiskDraw::LastBlock, file).is_multiple_of(2) {
+                self.write_prefix(contents, data, position);
+            }
             return self.disk.fail_with(ENOSPC);
         }
         if self.disk.should_inject(DiskDraw::Append, file, faults.append_error) {
@@ -55,12 +58,17 @@ impl SimFile {
             stall(process.node, Duration::from_millis(millis));
         }
         if self.disk.should_inject(DiskDraw::ShortWrite, file, faults.short_write) {
-            let part = self.disk.draw(DiskDraw::ShortWriteLength, file) as usize % data.len().max(1);
-            contents.write(position as usize, &data[..part]);
+            self.write_prefix(contents, data, position);
             return self.disk.fail_with(EIO);
         }
         contents.write(position as usize, data);
         Ok(())
+    }
+
+    /// Writes a random part of the data from its start, but never all of it.
+    fn write_prefix(&self, contents: &mut FileContents, data: &[u8], position: u64) {
+        let part = self.disk.draw(DiskDraw::ShortWriteLength, contents.key) as usize % data.len().max(1);
+        contents.write(position as usize, &data[..part]);
     }
 
     pub(crate) fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {

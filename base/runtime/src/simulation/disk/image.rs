@@ -107,7 +107,7 @@ impl SimDisk {
             path: path.to_owned(),
             is_path_durable,
             files: images_of(&directory.names),
-            files_at_last_sync: (!directory.pending.is_empty()).then(|| images_of(&directory.durable)),
+            files_at_last_sync: (!directory.is_synced()).then(|| images_of(&directory.durable)),
             corrupted: directory.corrupted.clone(),
         })
     }
@@ -139,7 +139,7 @@ fn is_synced(inode: &Inode) -> bool {
         }
         Inode::Directory(directory) => {
             let directory = lock(directory);
-            directory.pending.is_empty() && directory.names.values().all(is_synced)
+            directory.is_synced() && directory.names.values().all(is_synced)
         }
     }
 }

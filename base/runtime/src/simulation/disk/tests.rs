@@ -42,36 +42,69 @@ fn power_loss_keeps_synced_bytes_and_random_part_of_unsynced() {
     }
 }
 
-#[test]
-fn power_loss_keeps_prefix_of_directory_changes() {
-    let mut counts = collections::SortedSet::new();
-    for seed in 0..50 {
-        let (send, receive) = std::sync::mpsc::channel();
+/// Returns each listing that a power loss leaves of a directory that has had these unsynced changes.
+fn listings_after_power_loss(changes: fn(&AnyDisk)) -> Vec<String> {
+    let (send, receive) = std::sync::mpsc::channel();
+    for seed in 0..300 {
+        let send = send.clone();
         on_disk(seed, move |disk, device| async move {
-            disk.create_directory("d").expect("created");
-            disk.sync_directory("").await.expect("synced");
-            for name in ["d/0", "d/1", "d/2", "d/3"] {
-                let file = disk.open(name, OpenMode::CreateNew).expect("created");
-                file.append(b"x").expect("appended");
-                file.sync().await.expect("synced");
-            }
-            disk.rename("d/3", "d/9").expect("renamed");
+            changes(&disk);
             device.power_loss();
-            let names: Vec<_> = disk.list("d").expect("listed").into_iter().map(|entry| entry.name).collect();
-            let all = [
-                vec![],
-                vec!["0"],
-                vec!["0", "1"],
-                vec!["0", "1", "2"],
-                vec!["0", "1", "2", "3"],
-                vec!["0", "1", "2", "9"],
-            ];
-            assert!(all.iter().any(|prefix| *prefix == names), "{names:?}");
-            send.send(names.len()).expect("the receiver is open");
+            send.send(device.files().concat()).expect("the receiver is open");
         });
-        counts.insert(receive.recv().expect("the scenario ran"));
     }
-    assert_eq!(counts.len(), 5, "every prefix length occurs: {counts:?}");
+    receive.try_iter().collect::<collections::SortedSet<_>>().into_iter().collect()
+}
+
+fn create(disk: &AnyDisk, name: &str) {
+    disk.open(name, OpenMode::CreateNew).expect("created");
+}
+
+#[test]
+fn power_loss_keeps_directory_changes_in_any_order() {
+    let listings = listings_after_power_loss(|disk| {
+        for name in ["a", "b", "c"] {
+            create(disk, name);
+        }
+    });
+    assert_eq!(listings, ["", "a", "ab", "abc", "ac", "b", "bc", "c"]);
+}
+
+#[test]
+fn power_loss_keeps_order_of_changes_of_one_name() {
+    let listings = listings_after_power_loss(|disk| {
+        create(disk, "a");
+        disk.rename("a", "b").expect("renamed");
+        disk.rename("b", "c").expect("renamed");
+    });
+    assert_eq!(listings, ["", "a", "b", "c"]);
+}
+
+#[test]
+fn power_loss_keeps_order_around_barrier() {
+    let listings = listings_after_power_loss(|disk| {
+        create(disk, "a");
+        create(disk, "b");
+        disk.order_changes("").expect("ordered");
+        create(disk, "c");
+    });
+    assert_eq!(listings, ["", "a", "ab", "abc", "b"]);
+}
+
+#[test]
+fn write_to_full_disk_may_be_partial() {
+    on_disk(1, |disk, device| async move {
+        let files: Vec<_> =
+            (0..20).map(|name| disk.open(&name.to_string(), OpenMode::Create).expect("created")).collect();
+        device.set_faults(DiskFaults { no_space: true, ..DiskFaults::default() });
+        for file in files {
+            assert_eq!(file.append(&[1; 100]).expect_err("ENOSPC").kind(), io::ErrorKind::StorageFull);
+        }
+
+        let lengths: Vec<_> =
+            device.files().iter().map(|name| device.written(name).expect("it exists").len()).collect();
+        assert!(lengths.contains(&0) && matches!(lengths.iter().max(), Some(1..100)), "{lengths:?}");
+    });
 }
 
 #[test]
