@@ -37,6 +37,7 @@ use crate::consumer::{HeartbeatError, MemberTimers, millis};
 use crate::ids::{GroupId, MemberId};
 use crate::record::{Record, StreamsRecord, TaskId};
 use collections::SortedMap;
+use instrumentation::mutant;
 use protocol::{
     error_code::ErrorCode,
     ids::{MonotonicMillis, Offset},
@@ -214,6 +215,7 @@ impl StreamsGroup {
         }
     }
 
+    #[mutant("streams-revocation-never-expires", rebalance_timeout.filter(|_| is_revoking) => None)]
     fn start_timers(&mut self, member: &MemberId, now: MonotonicMillis) {
         let is_revoking = self.state.current_of(member).is_some_and(|current| !current.pending_revocation.is_empty());
         let rebalance_timeout = self.state.member(member).map(|value| millis(value.rebalance_timeout_ms));

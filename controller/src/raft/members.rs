@@ -280,6 +280,7 @@ impl Members {
 
     /// A change takes effect when it is appended, and cannot be undone without a majority of the new voters. Kafka
     /// accepts a change that leaves none, and its quorum then stops.
+    #[mutant("voter-change-needs-no-majority", voters.majority() => 0)]
     fn with_vote(&self, id: BrokerId, is_voter: bool, ready: &SortedSet<BrokerId>) -> Result<Self, VoterChangeError> {
         let mut next = self.clone();
         next.nodes.entry(id).and_modify(|member| member.is_voter = is_voter);

@@ -14,6 +14,7 @@ use super::{
 use crate::event::ControllerEvent;
 use collections::SortedMap;
 use protocol::ids::BrokerId;
+use runtime::mutant;
 use runtime::observe::emit;
 use runtime::time::{self, Instant};
 use std::time::Duration;
@@ -138,6 +139,7 @@ impl Raft {
     }
 
     /// Sends the leader a `Join`, if there is anything to ask for. The error is the leader's reason to refuse.
+    #[mutant("removed-voter-joins-again", checks.has_voted => false)]
     async fn join_leader(&self, checks: &MembershipChecks) -> Result<(), String> {
         let members = self.members();
         let key = self.quorum.key();

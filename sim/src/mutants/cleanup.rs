@@ -88,6 +88,20 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 1_000,
     },
     Mutant {
+        name: "voter-change-needs-no-majority",
+        source: "KIP-853",
+        about: "the leader changes the voters although no majority of the new ones responds",
+        expected: &["voters_match_model"],
+        seeds_max: 1000,
+    },
+    Mutant {
+        name: "removed-voter-joins-again",
+        source: "KIP-853",
+        about: "a controller that an operator has removed makes itself a voter again at once",
+        expected: &["voters_match_model"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "voter-change-overlooks-leader",
         source: "KIP-853",
         about: "the leader does not count itself towards the new majority, and refuses to remove a follower",

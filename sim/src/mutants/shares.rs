@@ -130,10 +130,17 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "share-session-ends-early",
+        source: "KIP-932",
+        about: "a silent member of a share group is removed after half of its session timeout",
+        expected: &["group_coordinator_matches_model"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "share-member-outlives-session",
         source: "KIP-932",
         about: "a member of a share group that sends no more heartbeats stays in it for a hundred session timeouts",
-        expected: &["background_work_is_done"],
+        expected: &["group_coordinator_matches_model", "background_work_is_done"],
         seeds_max: 1000,
     },
 ];

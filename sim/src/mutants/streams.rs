@@ -25,6 +25,13 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 400,
     },
     Mutant {
+        name: "streams-revocation-never-expires",
+        source: "KIP-1071",
+        about: "a member of a streams group that keeps a revoked task stays in the group for ever",
+        expected: &["group_coordinator_matches_model"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "streams-member-cannot-rejoin",
         source: "KAFKA-19233",
         about: "a member of a streams group that joins again with epoch 0 is fenced",

@@ -27,6 +27,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "batch-overtakes-retry",
+        source: "Kafka's `VerificationStateEntry`",
+        about: "a leader appends the second batch of a new producer while the first one is retried",
+        expected: &["appends_match_model"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "hanging-txn",
         source: "KIP-890, KAFKA-14402",
         about: "a leader appends a transactional batch without verifying or adding the partition",

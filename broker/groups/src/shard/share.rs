@@ -27,6 +27,7 @@ pub type ShareResult<T> = (Result<T, ShareGroupError>, Effects<DelayedResponse>)
 
 impl GroupShard {
     /// Handles a ShareGroupHeartbeat that has passed [`crate::share::validate_heartbeat`].
+    #[mutant("share-session-ends-early", config.session_timeout => config.session_timeout / 2)]
     pub fn share_heartbeat(
         &self,
         id: &GroupId,

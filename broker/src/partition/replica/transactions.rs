@@ -227,6 +227,7 @@ impl Replica {
         }
     }
 
+    #[mutant("batch-overtakes-retry", self.log.producers().get(producer_id).is_none() => false)]
     pub(super) fn check_tentative_sequence(&self, header: &BatchHeader) -> Result<(), ProducerError> {
         let producer_id = header.producer_id;
         let got = header.base_sequence;

@@ -9,6 +9,7 @@
 //! | [`state`] | What does a replica know of a producer, and what may it have forgotten? |
 //! | [`topic_rules`] | Does the topic's configuration admit a batch, and in which form is it stored? |
 //! | [`produce`] | Is a batch appended, a duplicate, or rejected? |
+//! | [`retries`] | Which batches must wait for the retry of an earlier one? |
 //! | [`markers`] | The same for a transaction marker |
 //! | [`verifications`] | May a batch get the refusal of its transaction coordinator? |
 //! | [`describe`] | Is the state right that a replica reports, or has when it becomes the leader or has rewritten it? |
@@ -19,6 +20,7 @@
 mod describe;
 mod markers;
 mod produce;
+mod retries;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -86,7 +88,7 @@ enum Outcome {
 struct AppendModel {
     histories: state::ProducerHistories,
     rules: topic_rules::RulesCache,
-    unappended: produce::UnappendedBatches,
+    retries: retries::Retries,
     decisions: markers::AppendedDecisions,
     refusals: verifications::Refusals,
 }
@@ -125,7 +127,8 @@ impl ReferenceModel for AppendModel {
             AnyEvent::Log(LogEvent::Appended { partition, origin: AppendOrigin::Leader, .. }) => {
                 let replica = ledger.nodes.replica(broker, *partition).expect("a leader has a replica");
                 let batch = replica.log.all().last().expect("the ledger has the appended batch");
-                let verdict = self.judge_append(ledger, (broker, *partition), batch, cause);
+                let in_order = self.retries.appended(ledger, (broker, *partition), batch);
+                let verdict = self.judge_append(ledger, (broker, *partition), batch, cause).and(in_order);
                 verdict.map_err(|what| {
                     let offsets = offset_range(batch.base_offset, batch.last_offset);
                     let Batch { leader_epoch, base_sequence, kind, .. } = batch;
@@ -157,6 +160,7 @@ impl ReferenceModel for AppendModel {
             return Ok(());
         }
         self.refusals.note_response(ledger, request);
+        self.expect_retries(ledger, request, &pending.batches);
         produce::judge_response(ledger, request, &pending.batches, &self.refusals)?;
         markers::judge_response(request, &pending.markers).map_err(|what| failure!(Node(request.node), "{what}"))?;
         self.judge_description(ledger, request)

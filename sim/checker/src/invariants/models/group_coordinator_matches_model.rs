@@ -9,14 +9,14 @@
 //!
 //! - It runs each [`operation`] of a coordinator on its own copy of each classic group and consumer group, with [`timers`]
 //!   of its own. That gives the decisions, the records and the [`answers`] about membership. `docs/audit.md` lists where
-//!   these rules differ from Kafka's.
+//!   these rules differ from Kafka's. Of share groups and streams groups, it runs only the [`member_timers`].
 //! - It replays the log of each coordinator's own replica, and judges the other responses by the state in which one of
 //!   their polls has found the group. So it also knows what a deposed coordinator must answer.
 //!
-//! Other invariants judge the assignments that an assignor computes, the timers of share groups and streams groups, the
-//! expiry of offsets, the producer of a TxnOffsetCommit, and the errors that [`is_undecided`] lists. For OffsetFetch, the
-//! model does decide which response a broker must give if it cannot serve the group. Only while the broker may have lost the
-//! controller does it accept two codes, because no event shows when the broker notices that.
+//! Other invariants judge the assignments that an assignor computes, the expiry of offsets, the producer of a
+//! TxnOffsetCommit, and the errors that [`is_undecided`] lists. For OffsetFetch, the model does decide which response a
+//! broker must give if it cannot serve the group. Only while the broker may have lost the controller does it accept two
+//! codes, because no event shows when the broker notices that.
 
 mod answers;
 mod changes;
@@ -24,6 +24,7 @@ mod classic;
 mod consumer;
 mod descriptions;
 mod group;
+mod member_timers;
 mod offsets;
 mod operation;
 mod schedule;
@@ -47,7 +48,10 @@ use classic::ClassicGroup;
 use collections::{SortedMap, SortedSet};
 use consumer::KnownTopics;
 use group::{Group, Protocol};
-use groups::{ids::GroupId, record::Record};
+use groups::{
+    ids::GroupId,
+    record::{Record, ShareRecord},
+};
 use metadata::{config::broker_keys, image::Image};
 use operation::LiveGroup;
 use protocol::{
@@ -390,8 +394,10 @@ impl Shard {
 
     /// Keeps a record about members for the end of its operation, before it is applied.
     fn note_unjudged(&mut self, record: &Record) {
-        if matches!(record, Record::Offset { .. } | Record::Share { .. } | Record::PartitionMetadata { .. }) {
-            return;
+        match record {
+            Record::Share { record: ShareRecord::Member(..) | ShareRecord::CurrentAssignment(..), .. } => {}
+            Record::Offset { .. } | Record::Share { .. } | Record::PartitionMetadata { .. } => return,
+            _ => {}
         }
         let id = record.group();
         if !self.unjudged.contains_key(id) {

@@ -21,17 +21,19 @@
 //!
 //! Unlike Kafka, gregor probes the other controllers first, and returns `INVALID_REQUEST` if the new voters would have no
 //! majority, or if another running controller has the node id. The model does not see the probes. It accepts that answer
-//! if one of those voters or the leader has had a fault, or if a member has the node id with another directory.
+//! if one of those voters or the leader has had a fault, or if a member has the node id with another directory. It requires
+//! the refusal if too many of the new voters have been down, paused or isolated since before the request.
 //!
 //! Each committed change needs a request for it that has not been refused. With `controller.quorum.auto.join.enable`,
-//! that can be a controller's own, which also removes the voter that has its node id.
+//! that can be a controller's own, which also removes the voter that has its node id. A controller that has been a voter does
+//! not ask again before it restarts, so that a removal lasts.
 
 use super::{
     ReferenceModel,
     envelopes::{self, UNDECIDED},
 };
 use crate::{
-    event::RequestId,
+    event::{ClusterEvent, RequestId},
     invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
     ledger::ServedRequest,
     time::SimTime,
@@ -46,17 +48,21 @@ use protocol::{
         AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, UnregisterControllerRequest,
         describe_quorum_response::ReplicaState,
     },
+    wording::comma_list,
 };
+use std::time::Duration;
 
 /// Compares the changes of voters, and the responses about them, with the requests and the Raft log.
 pub const INVARIANT: Invariant = Invariant {
     name: "voters_match_model",
     description: "the voters change exactly as requested, and each response about them follows from the Raft log",
-    ..Invariant::model::<VoterModel>(&[EventKind::Handler, EventKind::Controller])
+    ..Invariant::model::<VoterModel>(&[EventKind::Handler, EventKind::Controller, EventKind::Simulator])
 };
 
 /// The name of the listener that simulated controllers use.
 const VOTER_LISTENER: &str = "CONTROLLER";
+/// The time within which a controller notices that it is a voter.
+const NOTICE_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug)]
 enum MemberChange {
@@ -179,6 +185,7 @@ fn members_at(ledger: &Ledger, index: u64) -> QuorumMembers {
 /// A request that has not been refused, and has not succeeded yet.
 struct OpenChange {
     change: MemberChange,
+    received_at: SimTime,
     /// Whether a change was committed that nothing else has asked for.
     is_committed: bool,
 }
@@ -186,8 +193,12 @@ struct OpenChange {
 #[derive(Default)]
 struct VoterModel {
     open: SortedMap<RequestId, OpenChange>,
-    /// The controllers that have asked to become voters.
-    joining: SortedSet<(BrokerId, DirectoryId)>,
+    /// The controllers that have asked to become voters, and when they first did.
+    joining: SortedMap<(BrokerId, DirectoryId), SimTime>,
+    /// When the voters last changed.
+    changed_at: SimTime,
+    /// The voters that were removed after they had noticed their vote, and have not restarted since.
+    removed: SortedSet<BrokerId>,
 }
 
 impl VoterModel {
@@ -201,7 +212,16 @@ impl VoterModel {
                 "Raft entry {index} starts a dynamic quorum with other voters than configured: {after:?}"
             );
         };
-        if before.voters == after.voters || self.is_join(before, after) {
+        if before.voters == after.voters {
+            return Ok(());
+        }
+        if ledger.undisturbed(self.changed_at).everywhere().exceeds(NOTICE_TIME_MAX).is_some() {
+            let has_left = |id: &BrokerId| !after.voters.contains_key(id);
+            let is_replaced = self.joins(before, after).next().is_some();
+            self.removed.extend(before.voters.keys().copied().filter(|id| has_left(id) && !is_replaced));
+        }
+        self.changed_at = ledger.now;
+        if self.joins(before, after).next().is_some() {
             return Ok(());
         }
 
@@ -216,11 +236,31 @@ impl VoterModel {
         Ok(())
     }
 
-    fn is_join(&self, before: &QuorumMembers, after: &QuorumMembers) -> bool {
-        self.joining.iter().any(|&(id, directory)| match before.voters.get(&id) {
+    /// Returns the times of the controllers' own requests that ask for this change.
+    fn joins(&self, before: &QuorumMembers, after: &QuorumMembers) -> impl Iterator<Item = SimTime> {
+        let asks = |(id, directory): (BrokerId, DirectoryId)| match before.voters.get(&id) {
             Some(&old) => old != directory && MemberChange::Remove(id, old).explains(before, after),
             None => MemberChange::Add(id, directory).explains(before, after),
-        })
+        };
+        self.joining.iter().filter(move |(key, _)| asks(**key)).map(|(_, at)| *at)
+    }
+
+    /// Checks that a majority of the new voters can have answered the probes of a leader that appends a change.
+    fn check_appended(&self, ledger: &Ledger, leader: BrokerId, entry: RaftEntryId, after: &QuorumMembers) -> Verdict {
+        let before = entry.index.checked_sub(1).and_then(|previous| ledger.raft.members_at(previous));
+        let Some(before) = before.filter(|before| before.voters != after.voters) else { return Ok(()) };
+        let requests = self.open.values().filter(|open| open.change.explains(before, after));
+        let Some(asked_at) = requests.map(|open| open.received_at).chain(self.joins(before, after)).min() else {
+            return Ok(());
+        };
+
+        let is_silent = |id: &&BrokerId| **id != leader && ledger.health.silent_since(**id) < asked_at;
+        let silent: Vec<_> = after.voters.keys().filter(is_silent).collect();
+        if 2 * silent.len() >= after.voters.len() {
+            let silent = comma_list(&silent);
+            return fail!(Quorum, "controller {leader} appends the {after}, which have no majority without {silent}");
+        }
+        Ok(())
     }
 
     fn judge_change(&mut self, ledger: &Ledger, served: &ServedRequest, first: RaftEntryId) -> Verdict {
@@ -322,7 +362,7 @@ impl ReferenceModel for VoterModel {
         }
         *first = Some(ledger.raft.applied_by(served.node));
         if let Some(Ok(change)) = requested_change(ledger, served) {
-            self.open.insert(served.id, OpenChange { change, is_committed: false });
+            self.open.insert(served.id, OpenChange { change, received_at: served.received_at, is_committed: false });
         }
     }
 
@@ -332,11 +372,21 @@ impl ReferenceModel for VoterModel {
         observed: &ObservedEvent<'_>,
         _cause: Option<(&ServedRequest, &mut Self::Expected)>,
     ) -> Verdict {
+        if let AnyEvent::Simulator(ClusterEvent::Started { broker }) = observed.event {
+            self.removed.remove(&BrokerId(*broker));
+        }
         let AnyEvent::Controller(event) = observed.event else { return Ok(()) };
+        let node = observed.broker;
         match event {
+            ControllerEvent::JoinRequested { .. } if self.removed.contains(&node) => {
+                fail!(Quorum, "controller {node} asks to become a voter again, although it was removed")
+            }
             ControllerEvent::JoinRequested { directory_id } => {
-                self.joining.insert((observed.broker, *directory_id));
+                self.joining.entry((node, *directory_id)).or_insert(ledger.now);
                 Ok(())
+            }
+            ControllerEvent::MembersAppended { entry, members } if ledger.raft.active_in(entry.term) == Some(node) => {
+                self.check_appended(ledger, node, *entry, members)
             }
             ControllerEvent::EntryApplied { entry, members: Some(members) } if ledger.raft.has_new_members => {
                 self.check_committed(ledger, entry.index, members)

@@ -14,8 +14,8 @@
 //! | Is any other | Appends it |
 //!
 //! Two more answers are allowed. A batch that would open a transaction may fail its [verification](super::verifications).
-//! And an unknown producer's batch may be out of order if it overtakes one that this leader has not appended
-//! (`VerificationStateEntry.lowestSequence`).
+//! And an unknown producer's batch may be out of order if it overtakes one that this leader has not appended.
+//! [`super::retries`] says when it must be.
 
 use super::{
     AppendModel, Outcome, ReplicaId, allow, expect_one_of, judge_error,
@@ -33,10 +33,9 @@ use crate::{
     time::SimTime,
 };
 use bytes::Bytes;
-use collections::SortedSet;
 use protocol::{
     error_code::ErrorCode,
-    ids::{Offset, PartitionIndex, Sequence, TopicId, TopicPartition},
+    ids::{LeaderEpoch, Offset, PartitionIndex, Sequence, TopicId, TopicPartition},
     messages::{ProduceRequest, produce_response::PartitionProduceResponse},
     record_batch::{BatchHeader, patch_log_append_time},
     topic_name::is_internal,
@@ -50,9 +49,6 @@ const ABORTABLE_SINCE: i16 = 11;
 const TRANSACTION_V2_SINCE: i16 = 12;
 const TOPIC_IDS_SINCE: i16 = 13;
 const ACKS_ALL: i16 = -1;
-
-/// The first sequence numbers of the batches that a replica has received, and has not appended at the first attempt.
-pub(super) type UnappendedBatches = SortedSet<(ReplicaId, ProducerIdAndEpoch, Sequence)>;
 
 /// One partition's batch in a Produce request.
 #[derive(Default)]
@@ -73,6 +69,9 @@ pub(super) struct PendingBatch {
     may_append: bool,
     /// Whether it may have asked the coordinator of the transaction.
     may_be_verified: bool,
+    /// The leader epoch in which it has first seen a transactional batch, and whether it may since have known the producer.
+    first_seen_in: Option<LeaderEpoch>,
+    may_know_producer: bool,
     /// What it may have done in any poll so far.
     allowed: Vec<Outcome>,
     appended: Option<Batch>,
@@ -127,8 +126,8 @@ impl AppendModel {
         let mut overtakes = false;
         if header.has_producer_id() && header.base_sequence.0 >= 0 {
             let key = (replica, producer, header.base_sequence);
-            batch.is_first_attempt |= self.unappended.insert(key);
-            overtakes = self.unappended.range((replica, producer, Sequence::NONE)..key).next().is_some();
+            batch.is_first_attempt |= self.retries.unappended.insert(key);
+            overtakes = self.retries.may_overtake(key);
         }
         if batch.is_refused || batch.stored_forms().next().is_none() {
             return;
@@ -138,6 +137,10 @@ impl AppendModel {
         if view.replica.leading.is_none() {
             return;
         }
+        if header.is_transactional() {
+            batch.first_seen_in = batch.first_seen_in.or(view.replica.leading);
+            batch.may_know_producer = batch.may_know_producer || view.positions().iter().any(Option::is_some);
+        }
         allow(&mut batch.log_start_offsets, view.replica.client_start().0);
         for lacks_replicas in rules.lacks_replicas(view.replica) {
             if lacks_replicas && batch.acks == ACKS_ALL {
@@ -146,6 +149,22 @@ impl AppendModel {
                 batch.expect_append(&rules);
             } else if !batch.expect_duplicate(&header, &view, &rules) {
                 batch.expect_new(&header, &view, &rules, overtakes);
+            }
+        }
+    }
+
+    /// Notes the transactional batches of unknown producers for which a response asks for a retry.
+    pub(super) fn expect_retries(&mut self, ledger: &Ledger, served: &ServedRequest, pending: &[PendingBatch]) {
+        let Some(response) = served.response::<ProduceRequest>() else { return };
+        let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        for (batch, result) in pending.iter().zip(results) {
+            let code = ErrorCode::from_wire(result.error_code);
+            if matches!(code, ErrorCode::NotEnoughReplicas | ErrorCode::ConcurrentTransactions)
+                && !batch.may_know_producer
+                && let (Some(tp), Some(header), Some(leader_epoch)) = (batch.tp, batch.header, batch.first_seen_in)
+            {
+                let key = ((served.node, tp), ProducerIdAndEpoch::of_batch(&header), header.base_sequence);
+                self.retries.expect(ledger, leader_epoch, key);
             }
         }
     }
@@ -187,7 +206,7 @@ impl AppendModel {
         batch.is_time_unknown = false;
         batch.appended = Some(*appended);
         if batch.is_first_attempt {
-            self.unappended.remove(&(replica, appended.producer(), appended.base_sequence));
+            self.retries.unappended.remove(&(replica, appended.producer(), appended.base_sequence));
         }
 
         // A request may name a partition twice.

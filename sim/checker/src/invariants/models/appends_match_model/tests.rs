@@ -81,6 +81,7 @@ fn produce(fixture: Fixture, sent: Bytes, appended: Option<Bytes>, result: Parti
     let data = PartitionProduceData::default().with_records(Some(sent));
     let topic = TopicProduceData::default().with_name(topic_name("orders")).with_partition_data(vec![data]);
     let request = ProduceRequest::default().with_acks(-1).with_topic_data(vec![topic]);
+    let request = request.with_transactional_id(Some(TransactionalId("payments".into())));
     let topic = TopicProduceResponse::default().with_partition_responses(vec![result]);
     let exchange = messages(9, &request, Some(ProduceResponse::default().with_responses(vec![topic])));
 
@@ -121,6 +122,22 @@ fn batch_has_one_outcome_by_its_epoch_and_sequence() {
         assert_violation(produce(written(), sent.clone(), None, success(6)).verdict, "has the outcome Duplicate");
         assert_violation(accept(written(), sent).verdict, "leader 1 appends");
     }
+}
+
+#[test]
+fn batch_of_unknown_producer_must_not_overtake_retry() {
+    let first_of_transaction = |sequence| {
+        let mut builder = BatchBuilder::new(Compression::None).transactional();
+        builder.push(WallMillis(0), None, Some(b"v"), &[]);
+        builder.finish(ProducerId(8), ProducerEpoch(0), Sequence(sequence))
+    };
+    let failed = || produce(written(), first_of_transaction(3), None, error(ErrorCode::NotEnoughReplicas));
+
+    assert_eq!(accept(written(), first_of_transaction(4)).verdict, Ok(()));
+    assert_eq!(accept(failed(), first_of_transaction(3)).verdict, Ok(()));
+    let rejected = produce(failed(), first_of_transaction(4), None, error(ErrorCode::OutOfOrderSequenceNumber));
+    assert_eq!(rejected.verdict, Ok(()));
+    assert_violation(accept(failed(), first_of_transaction(4)).verdict, "overtakes the retry of sequence 3");
 }
 
 #[test]

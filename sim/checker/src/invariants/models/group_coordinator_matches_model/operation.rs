@@ -10,6 +10,7 @@ use super::{
     classic::{ClassicGroup, JoinFields, Phase, StoredGroup},
     consumer::KnownTopics,
     group::{Group, Identity, Protocol},
+    member_timers::MemberSessions,
     require_equal,
     settings::Settings,
     timers::{Timer, Timers},
@@ -54,6 +55,7 @@ pub(super) struct LiveGroup {
     /// It is empty if the group has another protocol.
     pub classic: Arc<ClassicGroup>,
     pub timers: Timers,
+    pub sessions: MemberSessions,
     /// The metadata with which the topics of a consumer group were last compared.
     pub topics_compared_at: Option<MetadataOffset>,
 }
@@ -160,6 +162,7 @@ impl GroupOperation<'_> {
             ) => {}
         }
 
+        self.follow_member_timers(cause)?;
         self.compare_changes()?;
         self.compare_records()
     }

@@ -25,7 +25,7 @@ use protocol::{
     api,
     coordinator::CoordinatorTime,
     ids::{BrokerId, MonotonicMillis, TopicPartition},
-    messages::OffsetCommitRequest,
+    messages::{OffsetCommitRequest, ShareGroupHeartbeatRequest, StreamsGroupHeartbeatRequest},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -77,7 +77,12 @@ pub(super) fn member_group(served: &ServedRequest) -> Option<&str> {
     if served.is(&answers::APIS) {
         return answers::group_of(served).map(|group| group.as_str());
     }
-    served.request::<OffsetCommitRequest>().map(|request| request.group_id.as_str())
+    let group = match served.head.api_key {
+        api::SHARE_GROUP_HEARTBEAT => &served.request::<ShareGroupHeartbeatRequest>()?.group_id,
+        api::STREAMS_GROUP_HEARTBEAT => &served.request::<StreamsGroupHeartbeatRequest>()?.group_id,
+        _ => &served.request::<OffsetCommitRequest>()?.group_id,
+    };
+    Some(group.as_str())
 }
 
 fn is_modelled(decision: &GroupDecision) -> bool {

@@ -1,4 +1,4 @@
-//! Pure. The configuration by which one broker coordinates classic groups and consumer groups.
+//! Pure. The configuration by which one broker coordinates groups.
 
 use crate::ledger::Ledger;
 use metadata::{
@@ -39,6 +39,8 @@ pub(super) struct Settings {
     pub may_downgrade: bool,
     pub assignors: Vec<String>,
     pub session_timeout: GroupSetting,
+    pub share_session_timeout: GroupSetting,
+    pub streams_session_timeout: GroupSetting,
     pub heartbeat_interval: GroupSetting,
     pub assignment_interval: GroupSetting,
 }
@@ -67,6 +69,18 @@ impl Settings {
                 default_ms: millis(GROUP_CONSUMER_SESSION_TIMEOUT_MS),
                 min_ms: millis(GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS),
                 max_ms: millis(GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS),
+            },
+            share_session_timeout: GroupSetting {
+                key: group_keys::SHARE_SESSION_TIMEOUT_MS,
+                default_ms: millis(GROUP_SHARE_SESSION_TIMEOUT_MS),
+                min_ms: millis(GROUP_SHARE_MIN_SESSION_TIMEOUT_MS),
+                max_ms: millis(GROUP_SHARE_MAX_SESSION_TIMEOUT_MS),
+            },
+            streams_session_timeout: GroupSetting {
+                key: group_keys::STREAMS_SESSION_TIMEOUT_MS,
+                default_ms: millis(GROUP_STREAMS_SESSION_TIMEOUT_MS),
+                min_ms: millis(GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS),
+                max_ms: millis(GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS),
             },
             heartbeat_interval: GroupSetting {
                 key: group_keys::CONSUMER_HEARTBEAT_INTERVAL_MS,

@@ -3,25 +3,31 @@
 use super::{
     Decision,
     consumer::{PartitionSet, logged_partitions, sent_partitions},
-    group::{Identity, Protocol},
+    group::{Group, Identity, Protocol},
     require_equal,
 };
 use protocol::{error_code::ErrorCode, messages::ShareGroupHeartbeatRequest};
 
-/// Checks a ShareGroupHeartbeat (`shareGroupHeartbeat`, `throwIfShareGroupMemberEpochIsInvalid`).
+/// Checks the sender of a heartbeat to a group that exists (`throwIfShareGroupMemberEpochIsInvalid`).
+pub(super) fn validate_heartbeat(group: &Group, sender: Identity<'_>) -> ErrorCode {
+    let own = group.share.assignments.get(sender.member).cloned().unwrap_or_default();
+    match sender.epoch {
+        _ if group.protocol() != Protocol::Share => ErrorCode::GroupIdNotFound,
+        0 => ErrorCode::None,
+        _ if !group.share.members.contains(sender.member) => ErrorCode::UnknownMemberId,
+        epoch if [-1, own.member_epoch.0, own.previous_member_epoch.0].contains(&epoch) => ErrorCode::None,
+        _ => ErrorCode::FencedMemberEpoch,
+    }
+}
+
+/// Checks a ShareGroupHeartbeat (`shareGroupHeartbeat`).
 pub(super) fn check_heartbeat(decision: Decision<'_>) -> Result<(), String> {
     let Some((request, response)) = decision.messages::<ShareGroupHeartbeatRequest>() else { return Ok(()) };
     let sender = Identity::new(&request.member_id, None, request.member_epoch);
     let group = decision.group();
     let before = group.share.assignments.get(sender.member).cloned().unwrap_or_default();
 
-    let if_present = match sender.epoch {
-        _ if group.protocol() != Protocol::Share => ErrorCode::GroupIdNotFound,
-        0 => ErrorCode::None,
-        _ if !group.share.members.contains(sender.member) => ErrorCode::UnknownMemberId,
-        epoch if [-1, before.member_epoch.0, before.previous_member_epoch.0].contains(&epoch) => ErrorCode::None,
-        _ => ErrorCode::FencedMemberEpoch,
-    };
+    let if_present = validate_heartbeat(group, sender);
     let if_absent = if sender.epoch == 0 { ErrorCode::None } else { ErrorCode::GroupIdNotFound };
     let allowed = decision.poll.or_if_absent(vec![if_present], if_absent);
     decision.check_code(response.error_code, &allowed).map_err(|what| sender.blame(&what))?;

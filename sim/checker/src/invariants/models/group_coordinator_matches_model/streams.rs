@@ -43,7 +43,7 @@ fn add_tasks(tasks: &mut Tasks, role: TaskRole, subtopology: &str, indexes: &[i3
     }
 }
 
-fn reported_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
+pub(super) fn reported_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     let mut tasks = Tasks::new();
     for (role, list) in
         TaskRole::ALL.into_iter().zip([&request.active_tasks, &request.standby_tasks, &request.warmup_tasks])
@@ -132,7 +132,7 @@ pub(super) fn has_kept(
 
 /// Checks the sender of a heartbeat. Unlike in Kafka, a static member may rejoin with its own member id, and a member
 /// may have missed the promotion of a standby.
-fn validate_heartbeat(group: &LoggedStreamsGroup, sender: Identity<'_>, owned: Option<&Tasks>) -> ErrorCode {
+pub(super) fn validate_heartbeat(group: &LoggedStreamsGroup, sender: Identity<'_>, owned: Option<&Tasks>) -> ErrorCode {
     let owner = instance_owner(group, sender.instance);
     if sender.epoch == 0 {
         let other = owner.filter(|owner| *owner != sender.member);
@@ -155,7 +155,7 @@ fn validate_heartbeat(group: &LoggedStreamsGroup, sender: Identity<'_>, owned: O
 
 /// Returns whether a member of a ready group only renews its session, and reports tasks that it has been given. Such a
 /// heartbeat must not be rejected as invalid, which would end the application.
-fn is_routine(group: &LoggedStreamsGroup, request: &StreamsGroupHeartbeatRequest) -> bool {
+pub(super) fn is_routine(group: &LoggedStreamsGroup, request: &StreamsGroupHeartbeatRequest) -> bool {
     let Some(member) = group.members.get(request.member_id.as_str()) else { return false };
     let changes_metadata = request.topology.is_some()
         || request.instance_id.as_deref() != member.instance.as_deref()

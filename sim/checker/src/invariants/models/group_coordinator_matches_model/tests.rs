@@ -435,6 +435,16 @@ fn share_heartbeat_stores_member_and_its_previous_epoch() {
 }
 
 #[test]
+fn share_member_is_removed_exactly_when_its_session_ends() {
+    let share = |record| Record::Share { group: "readers".into(), record };
+    let member = |value| share(ShareRecord::Member("a".into(), value));
+    let loaded = || group(vec![share(ShareRecord::Epoch(Some(Default::default()))), member(Some(subscriber()))]);
+    assert_eq!(expire(loaded().wait(45), vec![member(None)], vec![], 0).verdict, Ok(()));
+    assert_violation(expire(loaded().wait(44), vec![member(None)], vec![], 0).verdict, "removed a, which is not due");
+    assert_violation(expire(loaded().wait(45), vec![], vec![], 0).verdict, "did not end the session of a");
+}
+
+#[test]
 fn descriptions_agree_with_log() {
     let of_classic = |state: &'static str, protocol_type: &'static str| {
         let request = DescribeGroupsRequest::default().with_groups(vec![readers()]);

@@ -19,7 +19,7 @@ pub(super) enum Timer {
     SyncPhase,
     /// The JoinGroup of each member of a classic group, or the end of the initial delay.
     JoinPhase,
-    /// The revocation by a member of a consumer group.
+    /// The revocation by a member of a consumer group or a streams group.
     Revocation(MemberId),
     /// The JoinGroup of a classic member of a consumer group.
     Rejoin(MemberId),
@@ -86,6 +86,10 @@ impl Timers {
         for timer_of in [Timer::Session, Timer::FirstJoin, Timer::Revocation, Timer::Rejoin, Timer::Sync] {
             self.cancel(&timer_of(member.clone()));
         }
+    }
+
+    pub fn deadline(&self, timer: &Timer) -> Option<MonotonicMillis> {
+        self.deadlines.get(timer).copied()
     }
 
     pub fn earliest(&self) -> Option<&(MonotonicMillis, Timer)> {

@@ -17,9 +17,13 @@ fn directory(id: i32) -> Uuid {
     Uuid::from_u128(100 + id as u128)
 }
 
-fn commit(fixture: Fixture, index: u64, voters: &[i32], observers: &[i32]) -> Fixture {
+fn members(voters: &[i32], observers: &[i32]) -> QuorumMembers {
     let keys = |ids: &[i32]| ids.iter().map(|id| (BrokerId(*id), DirectoryId(directory(*id)))).collect();
-    let members = Some(QuorumMembers { voters: keys(voters), observers: keys(observers) });
+    QuorumMembers { voters: keys(voters), observers: keys(observers) }
+}
+
+fn commit(fixture: Fixture, index: u64, voters: &[i32], observers: &[i32]) -> Fixture {
+    let members = Some(members(voters, observers));
     fixture.controller(1, ControllerEvent::EntryApplied { entry: RaftEntryId { term: 1, index }, members })
 }
 
@@ -70,6 +74,31 @@ fn change_needs_request_for_that_directory() {
 
     let joining = quorum().controller(3, ControllerEvent::JoinRequested { directory_id: DirectoryId(directory(9)) });
     assert_eq!(commit(joining, 1, &[1, 2], &[3]).verdict, Ok(()));
+}
+
+#[test]
+fn change_needs_live_majority_of_new_voters() {
+    let appended = |crashed| {
+        let reason = metadata::event::ActivationReason::NoLeader;
+        let leading = quorum().controller(1, ControllerEvent::Activated { term: 1, reason });
+        let faulty = leading.inject(ClusterEvent::Crashed { broker: crashed, power: false }).wait(1);
+        let waiting = faulty.receive(1, 0, Plane::Controller, &removal(3, directory(3), ErrorCode::None)).suspend(1);
+        let entry = RaftEntryId { term: 1, index: 1 };
+        waiting.controller(1, ControllerEvent::MembersAppended { entry, members: members(&[1, 2], &[3]) }).verdict
+    };
+    assert_eq!(appended(3), Ok(()));
+    assert_violation(appended(2), "have no majority without 2");
+}
+
+#[test]
+fn removed_voter_joins_again_only_after_restart() {
+    let removed = || {
+        let waiting = quorum().wait(60).receive(1, 0, Plane::Controller, &removal(3, directory(3), ErrorCode::None));
+        commit(waiting.suspend(1), 1, &[1, 2], &[3])
+    };
+    let join = || ControllerEvent::JoinRequested { directory_id: DirectoryId(directory(3)) };
+    assert_violation(removed().controller(3, join()).verdict, "although it was removed");
+    assert_eq!(removed().inject(ClusterEvent::Started { broker: 3 }).controller(3, join()).verdict, Ok(()));
 }
 
 #[test]

@@ -1,5 +1,8 @@
-use super::{Fixture, Messages, OK, assert_violation, commits, group, messages, offset, readers, serve, write};
+use super::{
+    Fixture, Messages, OK, assert_violation, commits, expire, group, messages, offset, operate, readers, serve, write,
+};
 use crate::invariants::fixture::streams::{current, group_epoch, target, target_epoch, thread, topology};
+use groups::record::{Record, StreamsRecord};
 use protocol::{error_code::ErrorCode, messages::*};
 
 /// Returns a stable group in epoch 5, whose member `a` has run its only task since epoch 4.
@@ -68,4 +71,17 @@ fn check_fails_when_valid_heartbeat_is_rejected_as_invalid() {
     let with_one_list = request(5).with_active_tasks(Some(vec![]));
     assert_eq!(stable().serve(1, messages(1, &with_one_list, invalid())).verdict, Ok(()));
     assert_violation(stable().serve(1, messages(1, &request(5), invalid())).verdict, "for a valid heartbeat");
+}
+
+#[test]
+fn member_is_removed_exactly_when_its_session_ends() {
+    let removal = || vec![Record::Streams { group: "readers".into(), record: StreamsRecord::Member("a".into(), None) }];
+    let renewed = || operate(stable().wait(10), heartbeat(), vec![], vec![]);
+    assert_eq!(expire(renewed().wait(45), removal(), vec![], 0).verdict, Ok(()));
+    assert_violation(expire(renewed().wait(44), removal(), vec![], 0).verdict, "removed a, which is not due");
+    assert_violation(expire(renewed().wait(45), vec![], vec![], 0).verdict, "did not end the session of a");
+
+    let fenced = messages(1, &request(3), Some(accepted().with_error_code(ErrorCode::FencedMemberEpoch.code())));
+    let not_renewed = operate(stable().wait(10), fenced, vec![], vec![]);
+    assert_violation(expire(not_renewed.wait(35), vec![], vec![], 0).verdict, "did not end the session of a");
 }
