@@ -290,6 +290,6 @@ packages: ## Build the wheels, the jar, the npm package and SHA256SUMS from the 
 check-packages: $(INTEROP_VENV)/installed ## Install the files in target/dist as a user does, and run tests with them
 	GREGOR_DIST=$(DIST) $(INTEROP_VENV)/bin/pytest tests/interop/test_packages.py
 
-draft-release: ## Upload target/dist to a draft release on GitHub; TAG=v0.2.0; needs gh
+draft-release: ## Upload target/dist to a draft release on GitHub; TAG=v0.3.0; needs gh
 	@[ "$$TAG" = v$(VERSION) ] || { echo "the tag of this source must be v$(VERSION), not '$$TAG'"; exit 1; }
 	gh release create v$(VERSION) $(DIST)/* --draft --verify-tag --generate-notes

@@ -12,7 +12,7 @@ inputs:
     default: "true"
   version:
     description: >-
-      The release to download, such as 0.2.0. The default is the version of this action's own source. If neither this
+      The release to download, such as 0.3.0. The default is the version of this action's own source. If neither this
       input nor one below is given, and the action is not used at the tag of a release, it builds its own source instead,
       and caches the programs.
   repository:

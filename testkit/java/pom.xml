@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>gregor</groupId>
   <artifactId>gregor-junit</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <description>A Kafka-compatible cluster for tests, with faults on demand</description>
   <licenses>
     <license><name>Apache-2.0</name></license>

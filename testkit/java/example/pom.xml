@@ -23,7 +23,7 @@
     <dependency>
       <groupId>gregor</groupId>
       <artifactId>gregor-junit</artifactId>
-      <version>0.2.0</version>
+      <version>0.3.0</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

@@ -1,4 +1,4 @@
-//! Checks that `docs/audit.md` lists the background jobs of a node. A job shows in the source as the name of a task, or
+//! Checks that `sim/checker/audit.md` lists the background jobs of a node. A job shows in the source as the name of a task, or
 //! as the interval at which a task repeats it.
 
 use crate::repository::{Files, assert_none, files_of, is_test, read, regex, sources, without_tests};
@@ -60,8 +60,8 @@ fn differences(files: &Files, page: &str) -> Vec<String> {
     }
 
     let listed = listed_names(page);
-    let missing = existing.difference(&listed).map(|name| format!("docs/audit.md has no row with {name}"));
-    let stale = listed.difference(&existing).map(|name| format!("docs/audit.md names {name}, which no node has"));
+    let missing = existing.difference(&listed).map(|name| format!("sim/checker/audit.md has no row with {name}"));
+    let stale = listed.difference(&existing).map(|name| format!("sim/checker/audit.md names {name}, which no node has"));
     missing.chain(stale).collect()
 }
 
@@ -69,7 +69,7 @@ fn differences(files: &Files, page: &str) -> Vec<String> {
 fn audit_lists_each_task_and_interval_of_node() {
     let mut files = sources();
     files.retain(|path, _| !is_test(path) && NODE_FOLDERS.iter().any(|folder| path.starts_with(folder)));
-    assert_none(&differences(&files, &read("docs/audit.md")));
+    assert_none(&differences(&files, &read("sim/checker/audit.md")));
 }
 
 #[test]
@@ -79,9 +79,9 @@ fn check_rejects_unlisted_and_stale_jobs() {
     assert_eq!(
         differences(&files_of(&[("a.rs", code)]), page),
         [
-            "docs/audit.md has no row with indirect",
-            "docs/audit.md has no row with sweep.interval.ms",
-            "docs/audit.md names gone, which no node has",
+            "sim/checker/audit.md has no row with indirect",
+            "sim/checker/audit.md has no row with sweep.interval.ms",
+            "sim/checker/audit.md names gone, which no node has",
         ]
     );
 }

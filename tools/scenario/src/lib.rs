@@ -5,7 +5,7 @@
 //! failure can be saved and edited by hand.
 //!
 //! The documentation of each field is also its entry in the JSON Schema and in `docs/scenario-reference.md`. With
-//! `#[schemars(extend("x-internal" = true))]`, the entry is in `docs/scenario-internals.md`, and no message suggests
+//! `#[schemars(extend("x-internal" = true))]`, the entry is in `sim/scenario-internals.md`, and no message suggests
 //! it.
 
 pub mod advice;

@@ -257,7 +257,7 @@ pub fn client_properties() -> String {
 const INTERNALS_INTRODUCTION: &str = r#"# Scenario internals
 
 To test a change to gregor, you may need stranger faults and clients than those in
-[the scenario reference](scenario-reference.md). This page lists them, and any [scenario](scenarios.md) can use them.
+[the scenario reference](../docs/scenario-reference.md). This page lists them, and any [scenario](../docs/scenarios.md) can use them.
 For example, this one lets a leader's fsyncs fail while an admin client keeps moving the topic's partitions:
 
 ```toml
@@ -270,7 +270,7 @@ topic = [{ name = "orders", min_insync_replicas = 2 }]
 workload = [{ kind = "produce", topic = "orders" }, { kind = "reassign", topic = "orders" }]
 ```
 
-Save it as `moves.toml`, and run `gregor sim run moves.toml`. [The simulator](simulator.md) explains how the run is
+Save it as `moves.toml`, and run `gregor sim run moves.toml`. [The simulator](../docs/simulator.md) explains how the run is
 checked. `make bless` generates this page from the code in `tools/scenario/src`.
 "#;
 

@@ -97,7 +97,7 @@ fn schema_and_reference_match_scenario_types() {
     for (name, text) in [
         ("scenario.schema.json", schema::json()),
         ("scenario-reference.md", with_generated_parts("scenario-reference.md", &reference)),
-        ("scenario-internals.md", schema::internals()),
+        ("../sim/scenario-internals.md", schema::internals()),
         ("differences.md", with_generated_parts("differences.md", &tables)),
         ("incidents.md", incidents_page()),
     ] {

@@ -1,9 +1,9 @@
-//! Pure. Compares `docs/audit.md` with the APIs and the invariants. `tests/tidy/src/audit.rs` covers its jobs.
+//! Pure. Compares `sim/checker/audit.md` with the APIs and the invariants. `tests/tidy/src/audit.rs` covers its jobs.
 
 use super::all;
 use protocol::api::{self, API_TABLE};
 
-const PAGE: &str = include_str!("../../../../docs/audit.md");
+const PAGE: &str = include_str!("../../audit.md");
 
 /// A row of one of the page's tables.
 struct AuditRow {

@@ -8,7 +8,7 @@
 //! The model has two halves:
 //!
 //! - It runs each [`operation`] of a coordinator on its own copy of each classic group and consumer group, with [`timers`]
-//!   of its own. That gives the decisions, the records and the [`answers`] about membership. `docs/audit.md` lists where
+//!   of its own. That gives the decisions, the records and the [`answers`] about membership. `sim/checker/audit.md` lists where
 //!   these rules differ from Kafka's. Of share groups and streams groups, it runs only the [`member_timers`].
 //! - It replays the log of each coordinator's own replica, and judges the other responses by the state in which one of
 //!   their polls has found the group. So it also knows what a deposed coordinator must answer.

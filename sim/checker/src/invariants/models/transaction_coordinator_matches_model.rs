@@ -15,7 +15,7 @@
 //! The model leaves these things open:
 //!
 //! - A request may fail because the coordinator is unavailable, even after it has written its record. It may also be
-//!   denied, if it has written nothing. Other invariants check the causes, but only for some clients (`docs/audit.md`).
+//!   denied, if it has written nothing. Other invariants check the causes, but only for some clients (`sim/checker/audit.md`).
 //! - A new producer id may be any that was never given out.
 //! - A leader that is also the coordinator adds the partitions of a Produce or TxnOffsetCommit request without sending
 //!   AddPartitionsToTxn. The record may add any of them, because the leader may have rejected the others.

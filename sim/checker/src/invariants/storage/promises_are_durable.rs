@@ -1,7 +1,7 @@
 //! Pure. When a node answers, or deletes something, on the strength of durable state, that state is durable at that instant.
 //!
 //! The simulated disk knows which bytes and which directory entries are synced. So a missing fsync fails the first run in
-//! which a node relies on it, and no power loss has to follow. `docs/audit.md` lists the promises, and what needs no sync.
+//! which a node relies on it, and no power loss has to follow. `sim/checker/audit.md` lists the promises, and what needs no sync.
 //!
 //! | File | Whose promises |
 //! |---|---|
