@@ -48,7 +48,7 @@ use protocol::internal::DirectoryFault;
 use runtime::disk::{DirectoryLock, Disk, Stalled};
 use runtime::sync::{AsyncMutex, Lock, Notify, Semaphore, mpsc};
 use runtime::{reachable, task, time::Instant};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use storage::Checkpoint;
 
@@ -84,6 +84,8 @@ struct LogDirectory {
     ignores_case: bool,
     /// Whether the disk was nearly full when the broker started.
     started_nearly_full: bool,
+    /// How much retention has deleted while the disk was nearly full.
+    freed_bytes: AtomicU64,
     failed: AtomicBool,
     /// Whether it has failed for another reason than its timeout.
     has_io_error: AtomicBool,

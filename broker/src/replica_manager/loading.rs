@@ -340,6 +340,7 @@ async fn open_directory(
         id,
         ignores_case,
         started_nearly_full,
+        freed_bytes: 0.into(),
         failed: AtomicBool::new(false),
         has_io_error: AtomicBool::new(false),
         has_run_out_of_space: AtomicBool::new(false),

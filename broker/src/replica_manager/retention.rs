@@ -27,6 +27,14 @@ use storage::{DeletedFiles, directory};
 
 impl LogDirectory {
     /// Logs when the disk becomes nearly full, and when it has room again.
+    /// Ends the shortage of a quota, which the free space does not show, once retention has made enough room.
+    fn count_freed(&self, bytes: u64) {
+        if self.freed_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes >= directory::ROOM_AFTER_SHORTAGE_BYTES {
+            self.freed_bytes.store(0, Ordering::Relaxed);
+            directory::forget_shortage(&self.disk);
+        }
+    }
+
     fn log_space(&self, is_nearly_full: bool) {
         // A disk that does not work reports no free space, and so never counts as nearly full.
         if self.has_failed() || self.disk.has_timed_out() {
@@ -91,17 +99,20 @@ impl ReplicaManager {
         // A log may have rolled since its start offset was checkpointed.
         let synced = sync_before_deletion(&retired).await;
         let mut removals = Vec::new();
+        let mut freed_bytes = 0;
         // A replica that moved in the meantime is checkpointed in another log directory.
         for (partition, synced) in retired.into_iter().zip(synced).filter(|(it, _)| it.directory() == dir_index) {
             let Some(below) = stored.get(partition.topic(), partition.id().partition).min(synced) else { continue };
             let Ok(mut replica) = partition.lock() else { return };
+            let size_before = replica.log().size();
             let deleted = replica.delete_segments_below(below);
+            freed_bytes += size_before - replica.log().size();
             drop(replica);
             removals.extend(self.remove_segments_later(&partition, deleted));
         }
         if !removals.is_empty() {
             join_all(removals).await;
-            directory::forget_shortage(&directory.disk);
+            directory.count_freed(freed_bytes);
         }
     }
 

@@ -27,6 +27,8 @@ const RESERVE_MIN_FREE_FACTOR: u64 = 100;
 /// A disk is nearly full when its free space is below its size divided by this, clamped to the bounds below.
 const NEARLY_FULL_DIVISOR: u64 = 20;
 const NEARLY_FULL_BYTES: (u64, u64) = (64 << 20, 1 << 30);
+/// The room under a quota from which the disk can take its reserve back, and is not nearly full even then.
+pub const ROOM_AFTER_SHORTAGE_BYTES: u64 = RESERVE_BYTES + NEARLY_FULL_BYTES.0;
 
 const META_PROPERTIES: &str = "meta.properties";
 const LOCK: &str = ".lock";
@@ -238,7 +240,7 @@ pub fn release_reserve(disk: &Disk) -> Result<bool, LogError> {
     Ok(had_reserve)
 }
 
-/// Lets a released reserve be created again, because space was freed.
+/// Lets a released reserve be created again, because [`ROOM_AFTER_SHORTAGE_BYTES`] were freed.
 pub fn forget_shortage(disk: &Disk) {
     if reserve_bytes(disk) == Some(0) {
         // After a failure the disk only goes on counting as nearly full.
@@ -248,7 +250,7 @@ pub fn forget_shortage(disk: &Disk) {
 
 /// Calls [`forget_shortage`] if the quota has room again. The test takes that room for a moment, so no node may be running.
 pub fn check_quota(disk: &Disk) {
-    if reserve_bytes(disk) == Some(0) && disk.can_allocate(RESERVE_BYTES + NEARLY_FULL_BYTES.0) {
+    if reserve_bytes(disk) == Some(0) && disk.can_allocate(ROOM_AFTER_SHORTAGE_BYTES) {
         forget_shortage(disk);
     }
 }

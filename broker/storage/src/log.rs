@@ -33,7 +33,7 @@ use crate::{
     markers::Marker,
     producer_state::ProducerState,
     recovery,
-    segment::{Segment, stem},
+    segment::{Segment, file_order, stem},
 };
 use collections::SortedSet;
 use protocol::ids::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, WallMillis};
@@ -340,6 +340,10 @@ impl Log {
             self.durability.register_aux_file(base_offset, file);
         }
         self.write_snapshot()?;
+        if self.recovery_point() <= closed {
+            // Recovery takes a first segment without records and indexes for one that an operator has removed.
+            file_order::order_changes(&disk, &self.directory)?;
+        }
         let segment = Segment::open(&disk, &self.directory, base_offset, OpenMode::CreateNew, now)?;
         self.segments.push(segment);
         self.durability.dir_changed();

@@ -108,6 +108,7 @@ impl SimCluster {
     fn install_metadata_disk(&mut self, id: i32, copy: Option<SimDisk>, change: DiskChange) {
         // The controller will start on the new disk, and as a member of the first quorum.
         if self.is_standalone(id) {
+            runtime::mark!("a standalone controller gets another disk");
             self.return_own_disks();
         }
         let host = self.hosts.get_mut(&id).expect("the controller exists");

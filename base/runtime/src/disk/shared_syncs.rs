@@ -1,6 +1,6 @@
 //! Group commit for the directories of many logs, which a broker creates or recovers at the same time.
 //!
-//! A new log needs three syncs in turn: its first file, its directory and the root. If many logs are waiting, a group
+//! On ext4 and XFS, a new log needs three syncs in turn: its first file, its directory and the root. If many logs are waiting, a group
 //! writes its files, calls `syncfs`, renames the files and calls it again, so a power loss still leaves each file complete
 //! or missing. Each log makes its own syncs if `syncfs` is unsuitable (`disk/file_system_sync.rs`), or if its group fails
 //! or does not start in time.

@@ -246,6 +246,7 @@ impl Log {
         let from = segment.base_offset;
         self.emit(|| LogEvent::Cleaned { partition, from, to, batches });
         self.rename_all(&segment, CLEANED_SUFFIX, SWAP_SUFFIX)?;
+        file_order::order_changes(&self.disk, &self.directory)?;
         let mut deleted = DeletedFiles::default();
         let newest = self.snapshots.last().copied();
         for at in range.clone() {

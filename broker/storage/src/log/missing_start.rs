@@ -86,6 +86,7 @@ impl Log {
             file_order::remove_segment(&self.disk, &self.directory, segment.base_offset)?;
             self.snapshots.remove(&segment.base_offset);
         }
+        file_order::order_changes(&self.disk, &self.directory)?;
         let base = self.segments[0].base_offset;
         let mut empty = Segment::open(&self.disk, &self.directory, base, OpenMode::CreateNew, now)?;
         empty.mark_missing(below);

@@ -308,6 +308,10 @@ impl Log {
 
     /// Deletes the files of the segments at `bases`, and the producer snapshots at those offsets.
     fn remove_segments(&mut self, bases: Vec<Offset>) -> Result<(), LogError> {
+        if !bases.is_empty() {
+            // Without the marker of the truncation, recovery would take the segments for lost.
+            file_order::order_changes(&self.disk, &self.directory)?;
+        }
         // Delete in reverse order, so that a crash at any point leaves no gap.
         for base in bases.into_iter().rev() {
             file_order::remove_segment(&self.disk, &self.directory, base)?;

@@ -120,6 +120,8 @@ impl LogLoader {
         let is_from_kafka =
             |end: &Offset| !self.has(Marker::Compacted) && bases.last().is_some_and(|active| end <= active);
         let end = end.or(stored_end.filter(is_from_kafka)).unwrap_or(base).max(base.plus(1));
+        // The crashed process may have ended just after it had named the swap.
+        file_order::order_changes(&self.disk, &self.directory)?;
         let place = (&self.disk, &*self.directory);
         for replaced in bases.iter().filter(|replaced| base <= **replaced && **replaced < end) {
             let keeps_snapshot = *replaced == base;

@@ -6,7 +6,7 @@ use crate::{
     error::LogError,
     leader_epochs::LeaderEpochs,
     markers::Marker,
-    segment::{Segment, stem, suffixes},
+    segment::{Segment, file_order, stem, suffixes},
 };
 use protocol::ids::Offset;
 use runtime::disk::OpenMode;
@@ -26,6 +26,7 @@ impl LogLoader {
                 remove_if_present(&self.disk, &format!("{}.{suffix}", stem(&self.directory, base)))?;
             }
             self.transaction_indexes.remove(&base);
+            file_order::order_changes(&self.disk, &self.directory)?;
             Segment::open(&self.disk, &self.directory, base, OpenMode::CreateNew, self.now)?;
             bases.insert(0, base);
             self.dir_changed = true;

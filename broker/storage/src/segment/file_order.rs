@@ -13,8 +13,8 @@ pub(crate) fn order_changes(disk: &Disk, directory: &str) -> Result<(), LogError
 
 /// Calls `remove` with the path of each file that the segment at `base` may have.
 ///
-/// The log file goes after all earlier changes, so that segments which go one by one leave no gap. It goes before the other
-/// files, because recovery cannot notice that a transaction index is missing.
+/// The log file goes before the other files, because recovery cannot notice that a transaction index is missing. It also
+/// goes before the next segment's, so that segments which go one by one leave no gap.
 pub(crate) fn remove_segment_with(
     (disk, directory): (&Disk, &str),
     base: Offset,
@@ -22,9 +22,7 @@ pub(crate) fn remove_segment_with(
     mut remove: impl FnMut(String) -> Result<(), LogError>,
 ) -> Result<(), LogError> {
     let stem = stem(directory, base);
-    order_changes(disk, directory)?;
     remove(format!("{stem}.log"))?;
-
     order_changes(disk, directory)?;
     for suffix in INDEX_SUFFIXES.into_iter().chain((!keeps_snapshot).then_some("snapshot")) {
         remove(format!("{stem}.{suffix}"))?;
@@ -37,15 +35,18 @@ pub(crate) fn remove_segment(disk: &Disk, directory: &str, base: Offset) -> Resu
     remove_segment_with((disk, directory), base, false, |path| remove_if_present(disk, &path))
 }
 
-/// Calls `rename` with the suffix of each file that a compacted segment may have, each after all earlier changes. The log
-/// file comes last and commits the step, because indexes can be rebuilt.
+/// Calls `rename` with the suffix of each file that a compacted segment may have. The offset index comes first, as
+/// [`INDEX_SUFFIXES`] explains. The log file comes last and commits the step, because indexes can be rebuilt.
 pub(crate) fn rename_segment_with(
     (disk, directory): (&Disk, &str),
     mut rename: impl FnMut(&str) -> Result<(), LogError>,
 ) -> Result<(), LogError> {
-    for suffix in INDEX_SUFFIXES.into_iter().chain(["log"]) {
-        order_changes(disk, directory)?;
+    let [offset_index, others @ ..] = INDEX_SUFFIXES;
+    rename(offset_index)?;
+    order_changes(disk, directory)?;
+    for suffix in others {
         rename(suffix)?;
     }
-    Ok(())
+    order_changes(disk, directory)?;
+    rename("log")
 }

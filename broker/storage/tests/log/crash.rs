@@ -575,6 +575,21 @@ fn power_loss_after_first_offset_gap_causes_no_damage() {
     }
 }
 
+#[test]
+fn power_loss_after_first_roll_does_not_pass_for_removal_of_first_segment() {
+    for seed in 0..300 {
+        simulated(seed, |disk, device| async move {
+            let mut log = create(&disk, tiny_config()).await;
+            while log.segment_count() < 2 {
+                leader_append(&mut log, plain_batch(2, 0), 0).expect("disk is healthy");
+            }
+            device.power_loss();
+            let log = open(&disk, tiny_config(), CHECK_ALL).await.expect("log should open");
+            assert!(!log.is_damaged() && log.removed_below().is_none(), "{:?}", log.damage());
+        });
+    }
+}
+
 /// Returns a log of three batches, which the kernel has written back without a flush.
 async fn written_back_log(disk: &Disk) -> Log {
     let mut log = create(disk, tiny_config()).await;

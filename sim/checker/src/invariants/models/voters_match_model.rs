@@ -219,6 +219,7 @@ impl VoterModel {
             let has_left = |id: &BrokerId| !after.voters.contains_key(id);
             let is_replaced = self.joins(before, after).next().is_some();
             self.removed.extend(before.voters.keys().copied().filter(|id| has_left(id) && !is_replaced));
+            self.joining.retain(|(id, _), _| !self.removed.contains(id));
         }
         self.changed_at = ledger.now;
         if self.joins(before, after).next().is_some() {
