@@ -61,7 +61,8 @@ fn differences(files: &Files, page: &str) -> Vec<String> {
 
     let listed = listed_names(page);
     let missing = existing.difference(&listed).map(|name| format!("sim/checker/audit.md has no row with {name}"));
-    let stale = listed.difference(&existing).map(|name| format!("sim/checker/audit.md names {name}, which no node has"));
+    let stale =
+        listed.difference(&existing).map(|name| format!("sim/checker/audit.md names {name}, which no node has"));
     missing.chain(stale).collect()
 }
 

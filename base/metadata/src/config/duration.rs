@@ -12,6 +12,10 @@ use std::time::Duration;
 /// # Errors
 /// Returns a message for the user if the text is not a duration, or not a whole number of milliseconds.
 pub fn parse(text: &str) -> Result<Duration, String> {
+    // The parser takes a comma for a decimal point, which would make `86,400s` a thousand times shorter.
+    if text.as_bytes().windows(2).any(|pair| pair[0] == b',' && pair[1].is_ascii_digit()) {
+        return Err(format!("invalid duration '{text}': write the number without a comma, as in 1500ms or 1.5s"));
+    }
     let parser = friendly::SpanParser::new();
     let with_days = || parser.parse_span(text).ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok();
     let parsed = parser.parse_duration(text).ok().or_else(with_days).or_else(|| parse_iso8601(text));
@@ -80,6 +84,10 @@ mod tests {
             let message = parse(invalid).expect_err(invalid);
             assert!(message.contains("expected a value such as 300ms"), "{message}");
         }
+        for ambiguous in ["86,400s", "1,5s", "PT3,600S"] {
+            assert!(parse(ambiguous).expect_err(ambiguous).contains("without a comma"));
+        }
+        assert_eq!(parse("1h, 30m"), Ok(Duration::from_secs(5_400)));
         assert_eq!(parse("1us"), Err("invalid duration '1us': expected a whole number of milliseconds".into()));
     }
 

@@ -621,7 +621,8 @@ impl<'a> BatchReport<'a> {
             text += &format!("determinism check (runs executed twice): {same} identical, {different} different\n");
         }
         text.extend(self.checks().map(|sentence| wrap(&sentence, "")));
-        let minutes = self.sum(|done| done.outcome.virtual_seconds) / 60.0;
+        // The sum of no runs is -0.0.
+        let minutes = self.sum(|done| done.outcome.virtual_seconds).abs() / 60.0;
         let cpu = self.cpu_seconds();
         let totals = self.totals();
         let seconds = self.seconds;

@@ -128,6 +128,9 @@ impl LogsArgs {
     }
 
     fn filter(&self) -> Result<LineFilter, String> {
+        if self.from_time.zip(self.to_time).is_some_and(|(from, to)| to < from) {
+            return Err("--to-time is before --from-time: swap them".into());
+        }
         let as_logged = |at: WallMillis| time::format_wall(at.0).trim_end_matches('Z').to_owned();
         let search = |text| TextSearch::new(text, self.regex, self.ignore_case);
         let text = self.grep.as_deref().map(search).transpose()?;
