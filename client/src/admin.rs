@@ -109,7 +109,8 @@ impl Admin {
 
     /// Creates topics. With `validate_only`, returns the same results without creating anything.
     ///
-    /// If a response is lost, the topic is created and the retry fails with `TOPIC_ALREADY_EXISTS`.
+    /// If a response is lost, the topic is created and the retry fails with `TOPIC_ALREADY_EXISTS`, as a
+    /// [`ClientError::RefusedRetry`].
     ///
     /// # Errors
     /// When no broker responds. An error for a single topic is returned in that topic's result.
@@ -123,17 +124,21 @@ impl Admin {
         let mut remaining: SortedMap<&str, &NewTopic> =
             topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
         let mut failures = 0u32;
+        let mut may_be_applied = false;
         loop {
             let request = CreateTopicsRequest::default()
                 .with_topics(remaining.values().map(|topic| topic.to_wire()).collect())
                 .with_timeout_ms(self.attempt_timeout_ms())
                 .with_validate_only(validate_only);
-            let response = self.call(&request, deadline).await?;
+            let make = |_: i16| request.clone();
+            let response = self.call_change(Destination::AnyBroker, make, deadline, &mut may_be_applied).await?;
             for topic in &response.topics {
                 let result = ClientError::check(topic.error_code, topic.error_message.as_deref())
-                    .map(|()| CreatedTopic::from_wire(topic));
+                    .map(|()| CreatedTopic::from_wire(topic))
+                    .map_err(|error| mark_retry(error, may_be_applied, ErrorCode::TopicAlreadyExists));
                 results.insert(topic.name.to_string(), result);
             }
+            may_be_applied |= results.values().any(has_lost_controller);
             remaining.retain(|name, _| !results.get(*name).is_none_or(is_final));
             if remaining.is_empty() || !back_off(deadline, &mut failures).await {
                 return Ok(results);
@@ -144,7 +149,8 @@ impl Admin {
     /// Increases the partition count of each topic to the given total. The controller assigns the replicas. With
     /// `validate_only`, returns the same results without adding partitions.
     ///
-    /// If a response is lost, the partitions are added and the retry fails with `INVALID_PARTITIONS`.
+    /// If a response is lost, the partitions are added and the retry fails with `INVALID_PARTITIONS`, as a
+    /// [`ClientError::RefusedRetry`].
     ///
     /// # Errors
     /// When no broker responds. An error for a single topic is returned in that topic's result.
@@ -157,6 +163,7 @@ impl Admin {
         let mut results = AdminResults::new();
         let mut remaining = counts.clone();
         let mut failures = 0u32;
+        let mut may_be_applied = false;
         loop {
             let topic = |(name, count): (&String, &i32)| {
                 CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(*count).with_assignments(None)
@@ -165,11 +172,14 @@ impl Admin {
                 .with_topics(remaining.iter().map(topic).collect())
                 .with_timeout_ms(self.attempt_timeout_ms())
                 .with_validate_only(validate_only);
-            let response = self.call(&request, deadline).await?;
+            let make = |_: i16| request.clone();
+            let response = self.call_change(Destination::AnyBroker, make, deadline, &mut may_be_applied).await?;
             for topic in &response.results {
-                let result = ClientError::check(topic.error_code, topic.error_message.as_deref());
+                let result = ClientError::check(topic.error_code, topic.error_message.as_deref())
+                    .map_err(|error| mark_retry(error, may_be_applied, ErrorCode::InvalidPartitions));
                 results.insert(topic.name.to_string(), result);
             }
+            may_be_applied |= results.values().any(has_lost_controller);
             remaining.retain(|name, _| !results.get(name).is_none_or(is_final));
             if remaining.is_empty() || !back_off(deadline, &mut failures).await {
                 return Ok(results);
@@ -179,6 +189,9 @@ impl Admin {
 
     /// Deletes topics by name.
     ///
+    /// If a response is lost, the topic is deleted and the retry fails with `UNKNOWN_TOPIC_OR_PARTITION`, as a
+    /// [`ClientError::RefusedRetry`].
+    ///
     /// # Errors
     /// When no broker responds. An error for a single topic is returned in that topic's result.
     pub async fn delete_topics(&self, topics: &[String]) -> Result<AdminResults<()>, ClientError> {
@@ -186,6 +199,7 @@ impl Admin {
         let mut results = AdminResults::new();
         let mut remaining: SortedSet<&str> = topics.iter().map(String::as_str).collect();
         let mut failures = 0u32;
+        let mut may_be_applied = false;
         loop {
             let request = |version| {
                 let request = DeleteTopicsRequest::default().with_timeout_ms(self.attempt_timeout_ms());
@@ -195,11 +209,14 @@ impl Admin {
                 }
                 request.with_topics(names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect())
             };
-            let response = self.call_with(Destination::AnyBroker, request, deadline).await?;
+            let response = self.call_change(Destination::AnyBroker, request, deadline, &mut may_be_applied).await?;
             for topic in &response.responses {
                 let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
-                results.insert(name, ClientError::check(topic.error_code, topic.error_message.as_deref()));
+                let result = ClientError::check(topic.error_code, topic.error_message.as_deref())
+                    .map_err(|error| mark_retry(error, may_be_applied, ErrorCode::UnknownTopicOrPartition));
+                results.insert(name, result);
             }
+            may_be_applied |= results.values().any(has_lost_controller);
             remaining.retain(|name| !results.get(*name).is_none_or(is_final));
             if remaining.is_empty() || !back_off(deadline, &mut failures).await {
                 return Ok(results);
@@ -371,6 +388,21 @@ fn metadata_request<'a>(topics: impl Iterator<Item = &'a str>) -> MetadataReques
 fn is_final<T>(result: &Result<T, ClientError>) -> bool {
     let code = result.as_ref().err().and_then(ClientError::code);
     !matches!(code, Some(ErrorCode::NotController | ErrorCode::BrokerNotAvailable | ErrorCode::ThrottlingQuotaExceeded))
+}
+
+/// Returns whether the controller has resigned, which it can do after it has appended the change.
+fn has_lost_controller<T>(result: &Result<T, ClientError>) -> bool {
+    result.as_ref().err().and_then(ClientError::code) == Some(ErrorCode::NotController)
+}
+
+/// Tells the refusal of a change from `code_if_applied`, which a retry gets if an earlier attempt has succeeded.
+fn mark_retry(error: ClientError, may_be_applied: bool, code_if_applied: ErrorCode) -> ClientError {
+    match error {
+        ClientError::Broker { code, message } if may_be_applied && code == code_if_applied => {
+            ClientError::RefusedRetry { code, message }
+        }
+        other => other,
+    }
 }
 
 /// Sleeps for the retry backoff. Returns false, without sleeping, if the backoff would reach the deadline.

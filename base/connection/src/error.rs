@@ -98,6 +98,15 @@ pub enum ClientError {
         /// The broker's error message, if any.
         message: Option<String>,
     },
+    /// Like [`Self::Broker`], for a retry whose error is the one that it gets if an unconfirmed earlier attempt has
+    /// taken effect, such as `TOPIC_ALREADY_EXISTS`.
+    #[error("{code}: {}", message.as_deref().unwrap_or(code.message()))]
+    RefusedRetry {
+        /// The error code in the response.
+        code: ErrorCode,
+        /// The broker's error message, if any.
+        message: Option<String>,
+    },
     /// The timeout expired while the metadata had no leader for the partition, or did not contain its topic.
     #[error("no leader known for {topic}-{partition}")]
     NoLeader {
@@ -181,7 +190,7 @@ impl ClientError {
             | Self::UnknownTopic { .. }
             | Self::NoBroker { .. }
             | Self::BufferFull { .. } => true,
-            Self::Broker { code, .. } => code.is_retriable(),
+            Self::Broker { code, .. } | Self::RefusedRetry { code, .. } => code.is_retriable(),
             Self::Authentication { .. }
             | Self::Encode { .. }
             | Self::UnsupportedVersion { .. }
@@ -205,7 +214,7 @@ impl ClientError {
             | Self::BufferFull { .. }
             | Self::Stopped => true,
             Self::Closed { sent, .. } | Self::Timeout { sent, .. } => !sent,
-            Self::Protocol { .. } | Self::Broker { .. } => false,
+            Self::Protocol { .. } | Self::Broker { .. } | Self::RefusedRetry { .. } => false,
         }
     }
 
@@ -221,7 +230,7 @@ impl ClientError {
     /// Returns the error code, if the broker responded with one, or would have for a record that is too large.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
-            Self::Broker { code, .. } => Some(*code),
+            Self::Broker { code, .. } | Self::RefusedRetry { code, .. } => Some(*code),
             Self::RecordTooLarge { .. } => Some(ErrorCode::MessageTooLarge),
             _ => None,
         }

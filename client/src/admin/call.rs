@@ -59,6 +59,25 @@ impl Admin {
         }
     }
 
+    /// Like [`Self::call_with`]. Sets `may_be_applied` if an attempt fails that may have reached its broker.
+    pub(super) async fn call_change<R: Request>(
+        &self,
+        destination: Destination,
+        make: impl Fn(i16) -> R,
+        deadline: Instant,
+        may_be_applied: &mut bool,
+    ) -> Result<R::Response, ClientError> {
+        let mut failures = 0u32;
+        loop {
+            let error = match self.call_once(destination, &make, deadline).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            *may_be_applied |= !error.is_unsent();
+            wait_for_retry(error, deadline, &mut failures).await?;
+        }
+    }
+
     /// Makes a single attempt, without retries.
     pub(super) async fn call_once<R: Request>(
         &self,

@@ -36,6 +36,29 @@ fn admin_creates_lists_and_deletes_topics() {
 }
 
 #[test]
+fn retry_of_change_is_no_plain_refusal_when_first_response_is_lost() {
+    run_simulated(|| async {
+        let cluster = FakeCluster::start(1, 1).await;
+        let admin = admin(&cluster);
+        for key in [api::CREATE_TOPICS, api::CREATE_PARTITIONS, api::DELETE_TOPICS] {
+            cluster.inject(key, [RequestFault::ApplyAndDisconnect]);
+        }
+        let topics = [NewTopic::new("payments", 3, 1)];
+        let counts = SortedMap::from([("payments".to_owned(), 5)]);
+        let names = ["payments".to_owned()];
+
+        let created = admin.create_topics(&topics, false).await.expect("the broker responds");
+        assert!(matches!(created["payments"], Err(ClientError::RefusedRetry { .. })), "{created:?}");
+        let again = admin.create_topics(&topics, false).await.expect("the broker responds");
+        assert!(matches!(again["payments"], Err(ClientError::Broker { .. })), "{again:?}");
+        let grown = admin.create_partitions(&counts, false).await.expect("the broker responds");
+        assert!(matches!(grown["payments"], Err(ClientError::RefusedRetry { .. })), "{grown:?}");
+        let deleted = admin.delete_topics(&names).await.expect("the broker responds");
+        assert!(matches!(deleted["payments"], Err(ClientError::RefusedRetry { .. })), "{deleted:?}");
+    });
+}
+
+#[test]
 fn slow_creation_succeeds_when_other_callers_time_out_behind_it() {
     run_simulated(|| async {
         let cluster = FakeCluster::start(1, 1).await;

@@ -1,7 +1,8 @@
 //! Pure. What a change that has failed has done to the cluster, and what the user can do about it.
 //!
 //! The client retries, and returns only its last error. An earlier attempt may have arrived, so every error that it
-//! retries leaves the outcome unknown, even one that says that nothing was sent.
+//! retries leaves the outcome unknown, even one that says that nothing was sent. So does the refusal of a retry that an
+//! earlier attempt can have caused.
 
 use client::{ClientError, ErrorCode};
 use protocol::wording::seconds;
@@ -75,6 +76,13 @@ impl ChangeFailure {
 impl From<ClientError> for ChangeFailure {
     /// Takes the error of the request that makes the change. That of an earlier lookup is [`Self::not_done`].
     fn from(error: ClientError) -> Self {
+        if let ClientError::RefusedRetry { code, message } = &error {
+            let said = message.as_deref().unwrap_or(code.message()).trim_end_matches('.');
+            let reason =
+                format!("an unconfirmed attempt has probably succeeded, because its retry was refused: {said}");
+            return Self { effect: ChangeEffect::Unknown, reason };
+        }
+
         let is_refusal = match error.code() {
             Some(ErrorCode::UnknownServerError) => false,
             // These can be retried, but say that the request has had no effect.
@@ -146,6 +154,8 @@ mod tests {
         for code in [ErrorCode::RequestTimedOut, ErrorCode::NotController, ErrorCode::UnknownServerError] {
             assert_eq!(of(code).effect, ChangeEffect::Unknown, "{code}");
         }
+        let retry = ClientError::RefusedRetry { code: ErrorCode::TopicAlreadyExists, message: None };
+        assert_eq!(ChangeFailure::from(retry).effect, ChangeEffect::Unknown);
         assert_eq!(ChangeFailure::from(ClientError::NoBroker { last: "a".into() }).effect, ChangeEffect::Unknown);
 
         let after = Duration::from_nanos(14_918_481_074);

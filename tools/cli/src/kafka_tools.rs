@@ -250,7 +250,9 @@ fn all_properties(options: &ToolOptions, file: &str, pair: &str) -> Result<Vec<(
 /// Returns a broker's error message without the name of the error code.
 fn broker_message(error: &ClientError) -> String {
     match error {
-        ClientError::Broker { code, message } => message.clone().unwrap_or_else(|| code.message().to_owned()),
+        ClientError::Broker { code, message } | ClientError::RefusedRetry { code, message } => {
+            message.clone().unwrap_or_else(|| code.message().to_owned())
+        }
         other => other.to_string(),
     }
 }

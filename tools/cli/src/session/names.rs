@@ -73,7 +73,7 @@ impl Session {
 
     /// Converts the error of a change to one topic into a one-line message.
     pub async fn topic_error(&self, name: &str, error: &ClientError) -> CliError {
-        match is_unknown_topic(error) {
+        match is_unknown_topic(error) && !matches!(error, ClientError::RefusedRetry { .. }) {
             true => CliError::new(format!("topic {name} does not exist{}", self.suggest_topic(name).await)),
             false => CliError::of_change(format!("topic {name}"), error.clone()),
         }
