@@ -441,6 +441,10 @@ impl ConsumeArgs {
                         started.contains(&tp) || record.timestamp >= time && started.insert(tp)
                     });
                 }
+                let ended = self.end_at_time(&records, &mut ends);
+                if let Some(held_back) = &mut held_back {
+                    held_back.forget(&ended);
+                }
                 if self.has_end() {
                     records.retain(|record| ends.get(&partition_of(record)).is_some_and(|end| record.offset < *end));
                 }

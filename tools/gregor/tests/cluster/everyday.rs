@@ -56,6 +56,18 @@ fn consume_reads_a_range_of_several_topics_in_a_format() {
 }
 
 #[test]
+fn consume_ends_at_the_time_of_a_record_and_not_of_a_transaction_marker() {
+    let nodes = start("markers", 1, &[]);
+    nodes.ok("topic create orders -p 1 --config retention.ms=-1");
+    let line = |number: i64| format!("{}\n", json!({"value": number, "timestamp": 1_700_000_000_000 + number}));
+    let input = (0..6).map(line).collect::<Vec<_>>().concat();
+    nodes.produce("orders --input-format json --transactional-id copy --transaction-records 2", &input);
+
+    assert_eq!(nodes.ok("consume orders --to-time 1700000000005"), "0\n1\n2\n3\n4\n");
+    assert_eq!(nodes.ok("consume orders --from-time 1700000000003 --to-time 1700000000005"), "3\n4\n");
+}
+
+#[test]
 fn records_are_deleted_in_all_partitions_or_in_none() {
     let nodes = start("deletion", 3, &[]);
     nodes.ok("topic create orders -p 3 -r 1");

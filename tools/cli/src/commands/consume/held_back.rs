@@ -62,6 +62,13 @@ impl<'a> HeldBackRecords<'a> {
         }
     }
 
+    /// Notes that these partitions have ended before their open transactions.
+    pub(super) fn forget(&mut self, ended: &[PartitionName]) {
+        for tp in ended {
+            self.held.remove(tp);
+        }
+    }
+
     /// Reports the partitions that [`Self::settled_ends`] has cut short.
     pub(super) fn report_ends(&self) {
         report(&self.held);

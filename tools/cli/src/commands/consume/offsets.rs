@@ -1,8 +1,8 @@
 //! Where a consumer without a group starts and ends in each partition.
 
-use super::{ConsumeArgs, Offsets};
+use super::{ConsumeArgs, Offsets, partition_of};
 use crate::{output::CliError, session::Session};
-use client::{Consumer, PartitionName, consumer::ConsumerOptions};
+use client::{Consumer, ConsumerRecord, PartitionName, consumer::ConsumerOptions};
 use protocol::ids::{Offset, PartitionIndex};
 use std::io::IsTerminal;
 
@@ -12,7 +12,7 @@ pub(super) struct ReadRanges {
     pub from: Offsets,
     /// The current ends of the logs.
     pub ends: Offsets,
-    /// The first offsets that --to-offset or --to-time leaves out.
+    /// The first offsets that --to-offset leaves out.
     pub limits: Offsets,
 }
 
@@ -38,24 +38,30 @@ impl ConsumeArgs {
         for topic in &self.topics {
             let (from, ends) =
                 session.watch(self.dependency(topic), self.find_offsets(session, consumer, topic)).await?;
-            ranges.limits.extend(session.watch(self.dependency(topic), self.find_limits(session, &from)).await?);
+            if let Some(limit) = self.to_offset {
+                ranges.limits.extend(from.keys().map(|tp| (tp.clone(), Offset(limit))));
+            }
             ranges.from.extend(from);
             ranges.ends.extend(ends);
         }
         Ok(ranges)
     }
 
-    async fn find_limits(&self, session: &Session, from: &Offsets) -> Result<Offsets, CliError> {
-        let partitions = from.keys().cloned();
-        let Some(time) = self.to_time else {
-            return Ok(partitions.filter_map(|tp| Some((tp, Offset(self.to_offset?)))).collect());
-        };
-        let uncommitted = Consumer::new(session.cluster.clone(), ConsumerOptions::default());
-        // The ends come first, so that a record that arrives after the lookup is not taken for an older one.
-        let mut limits = uncommitted.end_offsets(&Vec::from_iter(partitions.clone()), session.timeout).await?;
-        let found = uncommitted.offsets_for_times(partitions.map(|tp| (tp, time)).collect(), session.timeout).await?;
-        limits.extend(found.into_iter().filter_map(|(tp, found)| Some((tp, found?.offset))));
-        Ok(limits)
+    /// Moves the end of each partition to its first record at or after --to-time, and returns those partitions. A
+    /// lookup by time cannot do that: it also finds transaction markers, which may be much newer than their records.
+    pub(super) fn end_at_time(&self, records: &[ConsumerRecord], ends: &mut Offsets) -> Vec<PartitionName> {
+        let Some(time) = self.to_time else { return Vec::new() };
+        let mut ended = Vec::new();
+        for record in records.iter().filter(|record| record.timestamp >= time) {
+            let tp = partition_of(record);
+            if let Some(end) = ends.get_mut(&tp)
+                && record.offset < *end
+            {
+                *end = record.offset;
+                ended.push(tp);
+            }
+        }
+        ended
     }
 
     /// Returns the offset at which each partition starts to be read, and its current end.
