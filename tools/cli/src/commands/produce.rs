@@ -12,7 +12,10 @@ use crate::{
     registry_options::RegistryOption,
     session::{Access, Activity, Dependency, PendingWork, Session},
 };
-use administration::schema_registry::{RecordPart, SchemaChoice, SchemaEncoder};
+use administration::{
+    changes::ChangeFailure,
+    schema_registry::{RecordPart, SchemaChoice, SchemaEncoder},
+};
 use client::{
     RecordHeader,
     cluster::{Cluster, ClusterOptions},
@@ -26,7 +29,7 @@ use std::{
     process::ExitCode,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -94,6 +97,19 @@ struct DeliveryState {
     activity: Activity,
     /// Whether an error has been reported, after which no other delivery error is.
     has_failed: Arc<AtomicBool>,
+    /// The number of records that have been delivered.
+    delivered: Arc<AtomicU64>,
+}
+
+/// Says what has become of the `sent` records up to `last_line`, for a command that fails although some are delivered.
+fn partial_delivery(sent: u64, delivered: u64, last_line: u64) -> ChangeFailure {
+    ChangeFailure::partly_done(match sent - delivered {
+        0 => format!("all records up to line {last_line} are delivered, and no later one"),
+        _ => format!(
+            "{delivered} of the {sent} records up to line {last_line} are delivered, and no later one: --verbose lists \
+             such lines, and --transactional-id writes all or none"
+        ),
+    })
 }
 
 impl ProduceArgs {
@@ -162,19 +178,33 @@ impl ProduceArgs {
         state: &DeliveryState,
     ) -> Result<(), CliError> {
         let deliveries = self.report_deliveries(state);
-        let sent = async {
+        let mut sent: u64 = 0;
+        let mut last_line: u64 = 0;
+        let sending = async {
             while let Some(entry) = input.next().await.filter(|_| !state.has_failed.load(Ordering::Relaxed)) {
                 let (number, record) = entry?;
                 let pending = state.activity.begin();
-                let delivery = producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await?;
+                let enqueued = producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await;
+                let delivery = enqueued.map_err(|error| CliError::new(format!("line {number}: {error}")))?;
                 deliveries.push((number, pending), delivery).await;
+                sent += 1;
+                last_line = number;
             }
             Ok::<_, CliError>(())
         };
         // The lines before an invalid one are delivered before the error is returned.
-        let sent = sent.await;
+        let result = sending.await;
         deliveries.finish().await?;
-        sent
+
+        let delivered = state.delivered.load(Ordering::Relaxed);
+        if delivered == 0 || (result.is_ok() && delivered == sent) {
+            return result;
+        }
+        let account = partial_delivery(sent, delivered, last_line);
+        Err(CliError::new(match result {
+            Ok(()) => account.to_string(),
+            Err(error) => format!("{error}; {account}"),
+        }))
     }
 
     /// Gets the schemas of the keys and of the values from the registry, or registers them.
@@ -222,15 +252,19 @@ impl ProduceArgs {
         let topic = self.topic.clone();
         let verbose = self.verbose;
         let has_failed = state.has_failed.clone();
+        let delivered = state.delivered.clone();
         DeliveryReporter::start(move |(line, _), result| match result {
-            Ok(metadata) if verbose => {
-                let offset = metadata.offset.map_or_else(|| "?".into(), |offset| offset.to_string());
-                println!("line {line}: {topic}/{}@{offset}", metadata.partition);
+            Ok(metadata) => {
+                delivered.fetch_add(1, Ordering::Relaxed);
+                if verbose {
+                    let offset = metadata.offset.map_or_else(|| "?".into(), |offset| offset.to_string());
+                    println!("line {line}: {topic}/{}@{offset}", metadata.partition);
+                }
             }
             Err(error) if !has_failed.swap(true, Ordering::Relaxed) => {
                 announce(tracing::Level::ERROR, &format!("line {line}: {}", CliError::from(error)));
             }
-            Ok(_) | Err(_) => {}
+            Err(_) => {}
         })
     }
 }

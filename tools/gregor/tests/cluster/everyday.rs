@@ -68,6 +68,15 @@ fn consume_ends_at_the_time_of_a_record_and_not_of_a_transaction_marker() {
 }
 
 #[test]
+fn produce_says_which_lines_are_delivered_when_it_fails() {
+    let nodes = start("partly", 1, &[]);
+    nodes.ok("topic create orders -p 1");
+    let account = "partly done: all records up to line 2 are delivered, and no later one";
+    assert_fails_with(&nodes, r"printf 'a:1\nb:2\nc\nd:4\n' | gregor produce orders -K :", account);
+    assert_fails_with(&nodes, r"printf 'a\n%02000000d\n' 0 | gregor produce orders", "line 2: refused");
+}
+
+#[test]
 fn records_are_deleted_in_all_partitions_or_in_none() {
     let nodes = start("deletion", 3, &[]);
     nodes.ok("topic create orders -p 3 -r 1");
