@@ -1,7 +1,10 @@
 //! Network faults: the links that each one affects, and the bytes that wait for them.
 
 use collections::SortedMap;
-use runtime::{sync::watch, time};
+use runtime::{
+    sync::watch,
+    time::{self, Instant},
+};
 use scenario::{ClusterSpec, fault::real::AffectedLinks};
 use serde::{Deserialize, Serialize};
 use std::{fmt, time::Duration};
@@ -98,11 +101,24 @@ impl NetworkFaults {
         blocks(&self.0.borrow(), link)
     }
 
+    fn delay(&self, link: Link) -> Option<Duration> {
+        self.0.borrow().get(&link).and_then(|active| longest_delay(active))
+    }
+
     /// Waits for as long as the faults hold the next bytes on a link.
     pub(super) async fn pass(&self, link: Link) {
-        let delay = self.0.borrow().get(&link).and_then(|active| longest_delay(active));
-        if let Some(delay) = delay {
-            time::sleep(delay).await;
+        self.pass_since(link, time::now()).await;
+    }
+
+    /// Like [`Self::pass`], for bytes that have been waiting since `sent_at`. A new delay applies to them too.
+    pub(super) async fn pass_since(&self, link: Link, sent_at: Instant) {
+        if self.delay(link).is_some() {
+            let mut changes = self.0.subscribe();
+            while let Some(delay) = self.delay(link) {
+                if time::timeout_at(sent_at + delay, changes.changed()).await.is_err() {
+                    break;
+                }
+            }
         }
         if self.is_blocked(link) {
             // The channel cannot close, because `self` is its sender.
@@ -158,6 +174,17 @@ mod tests {
             links(&ClusterSpec::default(), AffectedLinks::UnselectedNodes, (1, &[1, 2]), None),
             [(1, 3), (3, 1)]
         );
+    }
+
+    #[test]
+    fn bytes_wait_no_longer_when_their_delay_is_removed() {
+        runtime::task::block_on_real(async {
+            let network = NetworkFaults::default();
+            network.set_delay(&[(1, 2)], Duration::from_secs(3_600));
+            let healing = async { network.clear() };
+            let both = futures_util::future::join(network.pass((1, 2)), healing);
+            assert!(time::timeout(Duration::from_secs(60), both).await.is_ok());
+        });
     }
 
     #[test]

@@ -1,46 +1,45 @@
 //! Forwards the bytes of a connection between two nodes.
 
-use super::{CLIENTS, Route};
+use super::{CLIENTS, Link, NetworkFaults, Route};
 use bytes::BytesMut;
-use runtime::net::Stream;
-use std::sync::OnceLock;
+use runtime::{
+    net::{ReadHalf, Stream, WriteHalf},
+    sync::mpsc,
+    time::{self, Instant},
+};
+use std::{io, sync::OnceLock};
 
 /// The length prefix, the API key, the API version and the correlation id precede a request's client id.
 const CLIENT_ID_POSITION: usize = 12;
+/// The most reads that can be under way on a link, which is enough for a follower's fetch of 10 MiB.
+const READS_IN_FLIGHT_MAX: usize = 256;
 
 /// Returns when the node's side has ended. The end of a connection does not cross a blocked link either.
 pub(super) async fn forward(route: &Route, inbound: Stream, outbound: Stream) {
-    let (mut from_peer, mut to_peer) = inbound.into_split();
-    let (mut from_node, mut to_node) = outbound.into_split();
+    let (from_peer, mut to_peer) = inbound.into_split();
+    let (from_node, mut to_node) = outbound.into_split();
     let network = &route.proxy.network;
     let sender = OnceLock::new();
     let peer = || sender.get().copied().unwrap_or(CLIENTS);
-    let requests = async {
-        let mut buffer = BytesMut::new();
-        while let Ok(1..) = from_peer.read(&mut buffer).await {
-            if sender.get().is_none() {
-                let Some(client_id) = client_id(&buffer) else { continue };
-                sender.get_or_init(|| node_in(client_id));
-            }
-            network.pass((peer(), route.node)).await;
-            if to_node.send(&buffer, &[]).await.is_err() {
-                break;
-            }
-            buffer.clear();
+    let request_link = |bytes: &[u8]| {
+        if sender.get().is_none() {
+            let client_id = client_id(bytes)?;
+            sender.get_or_init(|| node_in(client_id));
         }
+        Some((peer(), route.node))
+    };
+    let response_link = |_: &[u8]| Some((route.node, peer()));
+
+    let requests = async {
+        carry(network, from_peer, &mut to_node, request_link).await.ok();
         network.pass((peer(), route.node)).await;
         // The node may have closed the connection already.
         to_node.shutdown().await.ok();
         std::future::pending().await
     };
     let responses = async {
-        let mut buffer = BytesMut::new();
-        while let Ok(1..) = from_node.read(&mut buffer).await {
-            network.pass((route.node, peer())).await;
-            if to_peer.send(&buffer, &[]).await.is_err() {
-                return;
-            }
-            buffer.clear();
+        if carry(network, from_node, &mut to_peer, response_link).await.is_err() {
+            return;
         }
         route.close_ports_if_down().await;
         network.pass((route.node, peer())).await;
@@ -48,6 +47,38 @@ pub(super) async fn forward(route: &Route, inbound: Stream, outbound: Stream) {
     runtime::select! {
         () = requests => {}
         () = responses => {}
+    }
+}
+
+/// Forwards one direction until it ends. It reads on while earlier bytes wait, so that the delays of a long message do
+/// not add up. `link_of` returns the link that bytes cross, or `None` until enough of them have arrived to tell.
+async fn carry(
+    network: &NetworkFaults,
+    mut from: ReadHalf,
+    to: &mut WriteHalf,
+    link_of: impl Fn(&[u8]) -> Option<Link>,
+) -> io::Result<()> {
+    let (queue, mut queued) = mpsc::channel::<(Link, Instant, Vec<u8>)>(READS_IN_FLIGHT_MAX);
+    let receiving = async {
+        let mut buffer = BytesMut::new();
+        while let Ok(1..) = from.read(&mut buffer).await {
+            let Some(link) = link_of(&buffer[..]) else { continue };
+            queue.send((link, time::now(), buffer.to_vec())).await.ok();
+            buffer.clear();
+        }
+        drop(queue);
+        std::future::pending::<io::Result<()>>().await
+    };
+    let sending = async {
+        while let Some((link, sent_at, bytes)) = queued.recv().await {
+            network.pass_since(link, sent_at).await;
+            to.send(&bytes, &[]).await?;
+        }
+        Ok::<(), io::Error>(())
+    };
+    runtime::select! {
+        result = receiving => result,
+        result = sending => result,
     }
 }
 
