@@ -819,6 +819,23 @@ def test_console_names_partitions_that_it_has_emptied_before_one_fails(start, se
     expect(console.dialog).to_contain_text("Partly done. Deleted the records of orders-0, orders-2; outcome unknown for orders-1")
 
 
+def test_change_is_not_reported_as_refused_when_its_response_is_lost(start, serve, visit):
+    cluster = start("-n", 1, "--faults")
+    control = json.loads(cluster("cluster", "start", "-o", "json"))["http"]
+    cluster("user", "create", "alice", "--password-stdin", input="secret\n")
+    for api in "CreateTopics", "AlterUserScramCredentials":
+        fault = {"api": api, "action": "close", "when": "after"}
+        urllib.request.urlopen(f"{control}/v1/faults", json.dumps(fault).encode()).close()
+
+    console = visit(serve("-b", cluster.bootstrap) + "/topics")
+    console.button("Create topic")
+    console.fill(name="orders")
+    console.dialog.locator("[type=submit]").click()
+    expect(console.dialog).to_contain_text("Outcome unknown. An unconfirmed attempt has probably succeeded")
+    cluster("user", "delete", "alice")
+    assert "alice" not in cluster("user", "list")
+
+
 def test_console_says_what_has_become_of_a_change_without_a_quorum(start, serve, visit):
     cluster = start("--dir", "elsewhere")
     cluster("topic", "create", "orders", "-p", 1, "-b", cluster.bootstrap)

@@ -9,7 +9,10 @@ use crate::{
 };
 use administration::changes::ChangeFailure;
 use clap::Subcommand;
-use client::admin::{Admin, ScramCredentialChange};
+use client::{
+    ErrorCode,
+    admin::{Admin, ScramCredentialChange},
+};
 use protocol::security::{SCRAM_ITERATIONS, ScramMechanism};
 use serde_json::json;
 use std::{
@@ -185,7 +188,10 @@ async fn alter(
         let change = password
             .map_or(ScramCredentialChange::Delete, |password| ScramCredentialChange::Set { password, iterations });
         let outcome = admin.alter_user_scram_credential(name, mechanism, change).await;
-        let failed = Vec::from_iter(outcome.err().map(|error| (mechanism.name().to_owned(), error.into())));
+        // The retry of a deletion gets this if the first response is lost. The user's other credentials must go too.
+        let error =
+            outcome.err().filter(|error| password.is_some() || error.code() != Some(ErrorCode::ResourceNotFound));
+        let failed = Vec::from_iter(error.map(|error| (mechanism.name().to_owned(), error.into())));
         if let Some(failure) = ChangeFailure::of_parts(done, &failed) {
             return Err(CliError::of_change(format!("user {name}"), failure));
         }
