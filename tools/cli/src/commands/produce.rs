@@ -17,7 +17,7 @@ use administration::{
     schema_registry::{RecordPart, SchemaChoice, SchemaEncoder},
 };
 use client::{
-    RecordHeader,
+    ErrorCode, RecordHeader,
     cluster::{Cluster, ClusterOptions},
     producer::{Acks, Producer, ProducerOptions},
 };
@@ -262,7 +262,13 @@ impl ProduceArgs {
                 }
             }
             Err(error) if !has_failed.swap(true, Ordering::Relaxed) => {
-                announce(tracing::Level::ERROR, &format!("line {line}: {}", CliError::from(error)));
+                let hint = match error.cause.code() {
+                    Some(ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp) => {
+                        "; a broker refuses a whole batch, so the invalid record may be in a later line"
+                    }
+                    _ => "",
+                };
+                announce(tracing::Level::ERROR, &format!("line {line}: {}{hint}", CliError::from(error)));
             }
             Err(_) => {}
         })

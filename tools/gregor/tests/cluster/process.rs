@@ -298,7 +298,7 @@ fn produce_reports_delivery_error_before_end_of_input() {
     producer.0.stdin.as_mut().expect("stdin is piped").write_all(b"no key\n").expect("the input is written");
     let error =
         lines_of(producer.0.stderr.take().expect("stderr is piped")).next().expect("the producer prints an error");
-    assert!(error.starts_with("gregor: line 1: "), "{error}");
+    assert!(error.starts_with("gregor: line 1: ") && error.ends_with("may be in a later line"), "{error}");
 }
 
 /// Starts the console producer on the topic `orders`, with stdin and stderr piped.
