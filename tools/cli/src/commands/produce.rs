@@ -1,4 +1,4 @@
-//! `gregor produce`: a console producer that sends one record per line of standard input.
+//! `gregor produce`: a console producer that sends one record per line of standard input, or per file.
 
 mod input;
 mod transactional;
@@ -17,15 +17,16 @@ use administration::{
     schema_registry::{RecordPart, SchemaChoice, SchemaEncoder},
 };
 use client::{
-    ErrorCode, RecordHeader,
+    ClientError, ErrorCode, RecordHeader,
     cluster::{Cluster, ClusterOptions},
     producer::{Acks, Producer, ProducerOptions},
 };
 use collections::SortedMap;
 use input::{InputFormat, InputRecords, LineFormat};
-use protocol::ids::PartitionIndex;
+use protocol::{compression::Compression, ids::PartitionIndex};
 use runtime::task::block_on_real;
 use std::{
+    path::PathBuf,
     process::ExitCode,
     sync::{
         Arc,
@@ -33,10 +34,10 @@ use std::{
     },
 };
 
-/// Produce one record per line of standard input
+/// Produce one record per line of standard input, or per file
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :\n  echo k1: | gregor produce orders --key-separator : --tombstone\n  echo hello | gregor produce orders -H trace-id=42 -H source=shell\n  gregor produce orders --transactional-id import < orders.txt\n  gregor produce orders --value-schema order.avsc < orders.jsonl\n  gregor consume orders --from-beginning --exit --raw -o json | gregor produce copy --input-format json"
+    after_help = "Examples:\n  echo hello | gregor produce orders\n  printf 'k1:a\\nk2:b\\n' | gregor produce orders --key-separator :\n  echo k1: | gregor produce orders --key-separator : --tombstone\n  echo hello | gregor produce orders -H trace-id=42 -H source=shell\n  gregor produce images -z zstd --key logo logo.png\n  gregor produce orders --transactional-id import < orders.txt\n  gregor produce orders --value-schema order.avsc < orders.jsonl\n  gregor consume orders --from-beginning --exit --raw -o json | gregor produce copy --input-format json"
 )]
 #[command(group = clap::ArgGroup::new("schemas").multiple(true))]
 #[command(mut_arg("schema_registry", |option| option.requires("schemas")))]
@@ -45,6 +46,9 @@ pub struct ProduceArgs {
     bootstrap: BootstrapArgs,
     /// Topic to produce to
     topic: String,
+    /// Files whose bytes each become the value of one record, in place of the lines of standard input
+    #[arg(value_name = "FILE", conflicts_with_all = ["key_separator", "input_format"])]
+    files: Vec<PathBuf>,
     /// Partition to produce to (default: chosen by the key, or any partition if there is no key)
     #[arg(long, short)]
     partition: Option<i32>,
@@ -66,6 +70,12 @@ pub struct ProduceArgs {
     /// Acknowledgements required for each record: 0, 1 or all
     #[arg(long, default_value = "all")]
     acks: String,
+    /// Compress the batches with gzip, snappy, lz4 or zstd
+    #[arg(long, short = 'z', value_name = "CODEC", default_value = "none", value_parser = compression)]
+    compression: Compression,
+    /// Size of the largest request, and so of the largest record. The topic's max.message.bytes applies too
+    #[arg(long, value_name = "BYTES", default_value_t = 1 << 20, value_parser = clap::value_parser!(u32).range(1..=1 << 30))]
+    max_request_size: u32,
     /// Print the partition and offset of each line once it is acknowledged
     #[arg(long, short)]
     verbose: bool,
@@ -84,6 +94,10 @@ pub struct ProduceArgs {
 
 fn schema(name: &str) -> Result<SchemaChoice, String> {
     SchemaChoice::parse(name, |path| properties::read_text(path.as_ref()).map_err(|error| error.message))
+}
+
+fn compression(name: &str) -> Result<Compression, &'static str> {
+    Compression::from_name(name).ok_or("write none, gzip, snappy, lz4 or zstd")
 }
 
 fn header(text: &str) -> Result<RecordHeader, &'static str> {
@@ -128,8 +142,12 @@ impl ProduceArgs {
             session.watch(Dependency::Read(self.topic.clone(), partition), self.check_topic(&session)).await?;
             let encoders = self.load_schemas(&session).await?;
             let defaults = ProducerOptions::default();
+            let request_bytes = self.max_request_size as usize;
             let options = ProducerOptions {
                 acks,
+                compression: self.compression,
+                request_bytes,
+                buffer_bytes: defaults.buffer_bytes.max(request_bytes),
                 idempotent: acks == Acks::All,
                 transactional_id: self.transactional.transactional_id.clone(),
                 transaction_timeout: self.transactional.transaction_timeout,
@@ -138,7 +156,11 @@ impl ProduceArgs {
                 ..defaults
             };
             let cluster = Cluster::new(ClusterOptions { allow_auto_topic_creation: true, ..session.options() });
-            let input = InputRecords::read(self.line_format(encoders), options.request_bytes)?;
+            let format = self.line_format(encoders);
+            let input = match self.files.is_empty() {
+                true => InputRecords::read(format, request_bytes)?,
+                false => InputRecords::of_files(format, self.files.clone(), request_bytes)?,
+            };
             let producer = Producer::new(cluster, options);
             let state = DeliveryState::default();
             let dependency = Dependency::Write(self.topic.clone(), partition);
@@ -185,7 +207,11 @@ impl ProduceArgs {
                 let (number, record) = entry?;
                 let pending = state.activity.begin();
                 let enqueued = producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await;
-                let delivery = enqueued.map_err(|error| CliError::new(format!("line {number}: {error}")))?;
+                let delivery = enqueued.map_err(|error| {
+                    let is_too_large = matches!(error.cause, ClientError::RecordTooLarge { .. });
+                    let cure = if is_too_large { ": raise --max-request-size" } else { "" };
+                    CliError::new(format!("line {number}: {error}{cure}"))
+                })?;
                 deliveries.push((number, pending), delivery).await;
                 sent += 1;
                 last_line = number;

@@ -68,6 +68,21 @@ fn consume_ends_at_the_time_of_a_record_and_not_of_a_transaction_marker() {
 }
 
 #[test]
+fn produce_writes_whole_files_large_and_compressed() {
+    let nodes = start("files", 1, &[]);
+    nodes.ok("topic create images -p 1 --config max.message.bytes=4000000");
+    let folder = tempfile::tempdir().unwrap();
+    let small = folder.path().join("small").display().to_string();
+    let large = folder.path().join("large").display().to_string();
+    ok(&nodes, &format!(r"printf 'a\r\nb\r' >{small}; head -c 2000000 /dev/urandom >{large}"));
+
+    assert_fails_with(&nodes, &format!("gregor produce images {small} {large}"), "raise --max-request-size");
+    nodes.ok(&format!("produce images -z zstd --max-request-size 3000000 {small} {large}"));
+    assert_eq!(ok(&nodes, r"gregor consume images --from-beginning --exit -f '%S\n'"), "5\n2000000\n");
+    ok(&nodes, &format!("gregor consume images --from-offset 1 -p 0 --exit -f %s | cmp - {large}"));
+}
+
+#[test]
 fn produce_says_which_lines_are_delivered_when_it_fails() {
     let nodes = start("partly", 1, &[]);
     nodes.ok("topic create orders -p 1");

@@ -1,4 +1,4 @@
-//! Turns the lines of standard input into records, on a thread of its own.
+//! Turns the lines of standard input, or whole files, into records, on a thread of its own.
 
 use crate::{input_lines, output::CliError};
 use administration::{
@@ -9,7 +9,11 @@ use bytes::Bytes;
 use client::{RecordHeader, producer::ProducerRecord};
 use collections::SortedMap;
 use runtime::sync::mpsc;
-use std::{io, vec};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    vec,
+};
 
 /// The number of chunks that are read ahead of the producer. A chunk has the lines of one read.
 const CHUNKS_AHEAD: usize = 2;
@@ -19,7 +23,7 @@ const READ_BYTES: usize = 64 << 10;
 /// What a line of the input has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum InputFormat {
-    /// The bytes of a value, after a key if there is a separator
+    /// The bytes of a value, after a key if there is a separator. A line may end in LF or CRLF
     #[default]
     Text,
     /// A record as `gregor consume -o json` prints it: its key, value, headers and timestamp are kept
@@ -67,6 +71,15 @@ impl LineFormat {
         Ok(Some(ProducerRecord { key, value, headers: self.headers.clone(), timestamp: None }))
     }
 
+    /// Returns the record whose value is a whole file.
+    #[allow(clippy::disallowed_methods, reason = "a file of the user's")]
+    fn record_of_file(&self, path: &Path) -> Result<ProducerRecord, String> {
+        let value = std::fs::read(path).map_err(|error| error.to_string())?;
+        let key = self.key.clone().map(|key| self.encode(RecordPart::Key, key)).transpose()?.flatten();
+        let value = self.encode(RecordPart::Value, value.into())?;
+        Ok(ProducerRecord { key, value, headers: self.headers.clone(), timestamp: None })
+    }
+
     fn encode(&self, part: RecordPart, text: Bytes) -> Result<Option<Bytes>, String> {
         if self.is_empty_null && text.is_empty() {
             return Ok(None);
@@ -85,7 +98,18 @@ fn excerpt(line: &[u8]) -> String {
 /// A record with the number of its line, or the error that ends the input.
 type Entry = Result<(u64, ProducerRecord), CliError>;
 
-/// The records of standard input.
+/// Refuses a file that cannot become a record, before any other is written.
+#[allow(clippy::disallowed_methods, reason = "a file of the user's")]
+fn check_file(path: &Path, request_bytes: usize) -> Result<(), String> {
+    let metadata = std::fs::metadata(path).map_err(|error| error.to_string())?;
+    match metadata.len() {
+        _ if !metadata.is_file() => Err("this is not a regular file".into()),
+        bytes if bytes > request_bytes as u64 => Err(format!("it has {bytes} bytes: raise --max-request-size")),
+        _ => Ok(()),
+    }
+}
+
+/// The records of standard input, or of files.
 pub struct InputRecords {
     chunks: mpsc::Receiver<Vec<Entry>>,
     chunk: vec::IntoIter<Entry>,
@@ -114,6 +138,28 @@ impl InputRecords {
             }
         };
         runtime::task::spawn_detached_thread("stdin", read)?;
+        Ok(Self { chunks, chunk: Vec::new().into_iter() })
+    }
+
+    /// Like [`Self::read`], with a record for each file. The files are numbered like lines.
+    pub fn of_files(format: LineFormat, paths: Vec<PathBuf>, request_bytes: usize) -> Result<Self, CliError> {
+        let invalid = |path: &Path, why| CliError::new(format!("{}: {why}", path.display()));
+        for path in &paths {
+            check_file(path, request_bytes).map_err(|why| invalid(path, why))?;
+        }
+
+        let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
+        let read = move || {
+            for (number, path) in (1..).zip(&paths) {
+                let entry =
+                    format.record_of_file(path).map(|record| (number, record)).map_err(|why| invalid(path, why));
+                let has_failed = entry.is_err();
+                if sender.blocking_send(vec![entry]).is_err() || has_failed {
+                    break;
+                }
+            }
+        };
+        runtime::task::spawn_detached_thread("files", read)?;
         Ok(Self { chunks, chunk: Vec::new().into_iter() })
     }
 
