@@ -395,7 +395,7 @@ fn has_lost_controller<T>(result: &Result<T, ClientError>) -> bool {
     result.as_ref().err().and_then(ClientError::code) == Some(ErrorCode::NotController)
 }
 
-/// Tells the refusal of a change from `code_if_applied`, which a retry gets if an earlier attempt has succeeded.
+/// Marks the error `code_if_applied`, which a retry gets if an earlier attempt has succeeded.
 fn mark_retry(error: ClientError, may_be_applied: bool, code_if_applied: ErrorCode) -> ClientError {
     match error {
         ClientError::Broker { code, message } if may_be_applied && code == code_if_applied => {

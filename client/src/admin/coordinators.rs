@@ -32,6 +32,8 @@ pub(super) trait AdminApiHandler {
     const VERSION_MAX: i16 = i16::MAX;
     /// The first version in which one request can cover several groups.
     const BATCHED_MIN_VERSION: i16 = 0;
+    /// The error that a retry gets if an earlier attempt has taken effect.
+    const CODE_IF_APPLIED: Option<ErrorCode> = None;
 
     /// Builds the request for `groups` at `version`.
     fn build_request(&self, groups: &[&str], version: i16) -> Self::Request;
@@ -64,12 +66,21 @@ impl Admin {
     ) -> AdminResults<Q::Output> {
         let mut results = AdminResults::new();
         let mut remaining = groups.clone();
+        let mut attempted = SortedSet::new();
         let mut failures = 0u32;
         loop {
             let (found, failed) = self.find_coordinators(Q::COORDINATOR_TYPE, &remaining, deadline).await;
             results.extend(failed.into_iter().map(|(group, error)| (group, Err(error))));
             for (broker, groups) in found {
-                results.extend(self.call_coordinator(handler, broker, &groups, deadline).await);
+                for (group, mut result) in self.call_coordinator(handler, broker, &groups, deadline).await {
+                    if let Some(code) = Q::CODE_IF_APPLIED {
+                        result = result.map_err(|error| super::mark_retry(error, attempted.contains(&group), code));
+                        if result.as_ref().is_err_and(|error| !error.is_unsent()) {
+                            attempted.insert(group.clone());
+                        }
+                    }
+                    results.insert(group, result);
+                }
             }
             remaining.retain(|group| results.get(group).is_none_or(should_retry));
             if remaining.is_empty() || !back_off(deadline, &mut failures).await {

@@ -128,7 +128,8 @@ impl Admin {
 
     /// Deletes groups and their committed offsets (DeleteGroups, KIP-229).
     ///
-    /// If a response is lost, the group is deleted and the retry fails with `GROUP_ID_NOT_FOUND`.
+    /// If a response is lost, the group is deleted and the retry fails with `GROUP_ID_NOT_FOUND`, as a
+    /// [`ClientError::RefusedRetry`].
     ///
     /// # Errors
     /// Errors are returned per group: `NON_EMPTY_GROUP` if the group has members.
@@ -241,6 +242,7 @@ struct DeleteGroupsHandler;
 impl AdminApiHandler for DeleteGroupsHandler {
     type Request = DeleteGroupsRequest;
     type Output = ();
+    const CODE_IF_APPLIED: Option<ErrorCode> = Some(ErrorCode::GroupIdNotFound);
 
     fn build_request(&self, groups: &[&str], _version: i16) -> DeleteGroupsRequest {
         DeleteGroupsRequest::default().with_groups_names(ids(groups))

@@ -125,6 +125,11 @@ fn repeated_offset_or_group_deletion_returns_group_id_not_found() {
         cluster.inject(api::DELETE_GROUPS, [RequestFault::Reject(ErrorCode::CoordinatorNotAvailable)]);
         assert_eq!(admin.delete_groups(&names([GROUP])).await[GROUP], Ok(()));
         assert_eq!(code_of(&admin.delete_groups(&names([GROUP])).await[GROUP]), Some(ErrorCode::GroupIdNotFound));
+
+        admin.alter_group_offsets(GROUP, &offsets).await.expect("the broker responds");
+        cluster.inject(api::DELETE_GROUPS, [RequestFault::ApplyAndDisconnect]);
+        let retried = admin.delete_groups(&names([GROUP])).await;
+        assert!(matches!(retried[GROUP], Err(crate::ClientError::RefusedRetry { .. })), "{retried:?}");
     });
 }
 

@@ -214,8 +214,10 @@ async fn group_failure(groups: &ConsumerGroupService, group: &str, error: &clien
 
 /// The same for the error of a request that changes the group.
 async fn change_failure(groups: &ConsumerGroupService, group: &str, error: client::ClientError) -> CliError {
-    match error.code() {
-        Some(ErrorCode::GroupIdNotFound | ErrorCode::NonEmptyGroup) => group_failure(groups, group, &error).await,
+    match &error {
+        client::ClientError::Broker { code: ErrorCode::GroupIdNotFound | ErrorCode::NonEmptyGroup, .. } => {
+            group_failure(groups, group, &error).await
+        }
         _ => CliError::of_change(format!("group {group}"), error),
     }
 }
