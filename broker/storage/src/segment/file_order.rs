@@ -6,7 +6,7 @@ use protocol::ids::Offset;
 use runtime::{disk::Disk, mutant};
 
 /// Lets a later change of the directory survive a power loss only together with all earlier ones.
-#[mutant("directory-changes-are-not-ordered", disk.order_changes(directory) => disk.list(directory).map(drop))]
+#[mutant("directory-changes-are-not-ordered", directory => "missing", in disk.order_changes(directory))]
 pub(crate) fn order_changes(disk: &Disk, directory: &str) -> Result<(), LogError> {
     disk.order_changes(directory).map_err(|error| LogError::io("sync", directory, error))
 }
