@@ -19,6 +19,8 @@ use std::{
 const IMPORT: &str = "spring.config.import";
 /// In ascending precedence.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "properties"];
+/// Gives the format of a file with another extension, as in `optional:file:.env[.properties]`.
+const PROPERTIES_HINT: &str = "[.properties]";
 /// The most files that an application may load. Links to directories can make their paths endless.
 const FILES_MAX: usize = 200;
 
@@ -156,11 +158,13 @@ impl<'a> Resources<'a> {
         }
     }
 
-    /// Returns `None` for a location that is no file, such as a config server. The working directory of the application is
-    /// unknown, so a path with `file:` is taken to be among its resources.
+    /// Returns `None` for a location that is no file, such as a config server.
     fn resolve(&self, location: &str, importer: &str) -> Option<Location> {
-        let location = location.trim_start_matches("optional:");
+        let written = location.trim_start_matches("optional:");
+        let location = written.trim_end_matches(PROPERTIES_HINT);
+        let has_hint = location != written;
         let path = match location.split_once(':') {
+            Some(("file", path)) if self.is_in_module(path) => self.module()?.join(path),
             Some(("classpath" | "file", path)) => self.root.join(path.trim_start_matches('/')),
             Some(_) => return None,
             None if location.starts_with('/') => self.root.join(location.trim_start_matches('/')),
@@ -170,7 +174,20 @@ impl<'a> Resources<'a> {
         if location.ends_with('/') {
             return Some(Location::Directories(vec![path]));
         }
-        EXTENSIONS.contains(&path.extension()?.to_str()?).then_some(Location::File { path, lacks_directory })
+        let is_readable = has_hint || EXTENSIONS.contains(&path.extension()?.to_str()?);
+        is_readable.then_some(Location::File { path, lacks_directory })
+    }
+
+    /// Returns the directory of the build file, which Maven, Gradle and the IDEs make the application's working directory.
+    fn module(&self) -> Option<&Path> {
+        self.root.ancestors().nth(3).filter(|_| self.root.ends_with("src/main/resources"))
+    }
+
+    /// Returns whether the module has the file at a relative path. Any other path with `file:` is looked for among the
+    /// resources, because the application may run elsewhere.
+    fn is_in_module(&self, path: &str) -> bool {
+        let exists = |module: &Path| self.context.peek("", &normalized(module.join(path))).is_some();
+        !path.starts_with('/') && self.module().is_some_and(exists)
     }
 
     /// Returns the paths that a location can stand for, in ascending precedence, and whether each is that of a profile.

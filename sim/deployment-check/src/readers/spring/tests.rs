@@ -46,3 +46,16 @@ fn document_for_platform_is_open_question() {
     let text = "spring.config.activate.on-cloud-platform: kubernetes\nspring.kafka.producer.acks: all";
     assert_eq!(gap_ids(&one("application.yml", text)), ["on-cloud-platform"]);
 }
+
+#[test]
+fn import_is_found_in_directory_of_module_and_with_hint() {
+    for (location, path, text) in [
+        ("optional:file:.env[.properties]", "shop/.env", "ACKS=0"),
+        ("optional:file:./settings.yml", "shop/settings.yml", "acks: 0"),
+        ("classpath:more.conf[.properties]", "shop/src/main/resources/more.conf", "ACKS=0"),
+    ] {
+        let main = format!("spring.config.import={location}\nspring.kafka.producer.acks=${{ACKS:all}}");
+        let deployment = with_neighbours("shop/src/main/resources/application.properties", &main, &[(path, text)]);
+        assert_eq!(deployment.clients[0].config["acks"].value, "0", "{location}");
+    }
+}
