@@ -55,9 +55,15 @@ impl Document {
         self.properties.get(&relaxed(key)).map(|property| property.setting.value.as_str())
     }
 
-    pub fn list(&self, key: &str, context: &Context<'_>) -> Vec<String> {
+    /// Returns the items of a list, of which some may have a placeholder without a value.
+    pub fn items(&self, key: &str, context: &Context<'_>) -> Vec<String> {
         let text = variables::expand(self.get(key).unwrap_or_default(), Syntax::Spring, &|name| context.variable(name));
-        split_list(&text).filter(|item| variables::unresolved(item).is_none()).map(String::from).collect()
+        split_list(&text).map(String::from).collect()
+    }
+
+    /// Returns the items of a list that are known.
+    pub fn list(&self, key: &str, context: &Context<'_>) -> Vec<String> {
+        self.items(key, context).into_iter().filter(|item| variables::unresolved(item).is_none()).collect()
     }
 
     /// Returns the expression for the profiles with which it applies. Before Spring Boot 2.4, the key was another.

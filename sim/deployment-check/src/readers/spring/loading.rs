@@ -7,7 +7,7 @@
 use super::document::Document;
 use crate::{
     model::{Gap, Settings},
-    readers::{Context, InputFile, directory, file_name, normalized, properties},
+    readers::{Context, InputFile, directory, file_name, normalized, properties, variables},
 };
 use collections::{SortedMap, SortedSet};
 use scenario::ScenarioError;
@@ -217,7 +217,7 @@ impl<'a> Resources<'a> {
 
     /// Returns a gap for each file that a document needs, and that is not among the resources.
     pub fn missing_imports(&self, path: &str, document: &Document) -> Vec<Gap> {
-        let mut gaps = Vec::new();
+        let mut gaps = self.unknown_imports(document);
         for location in document.list(IMPORT, self.context).iter().filter(|location| !location.starts_with("optional:"))
         {
             let Some(Location::File { path: imported, .. }) = self.resolve(location, path) else { continue };
@@ -229,6 +229,26 @@ impl<'a> Resources<'a> {
                     origin: document.properties[IMPORT].setting.origin.clone(),
                     cause: format!("the imported file {} cannot be read", file_name(&imported)),
                     remedy: "put it beside the file that imports it".into(),
+                    hides: Vec::new(),
+                });
+            }
+        }
+        gaps
+    }
+
+    /// Returns a gap for each resource whose name has a placeholder without a value.
+    fn unknown_imports(&self, document: &Document) -> Vec<Gap> {
+        let mut gaps = Vec::new();
+        for location in document.items(IMPORT, self.context) {
+            let Some(name) = variables::unresolved(&location) else { continue };
+            let scheme = location.trim_start_matches("optional:").split_once(':').map(|(scheme, _)| scheme);
+            if matches!(scheme, None | Some("classpath")) {
+                gaps.push(Gap {
+                    id: IMPORT.into(),
+                    value: name.into(),
+                    origin: document.properties[IMPORT].setting.origin.clone(),
+                    cause: format!("the name of an imported file depends on {name}"),
+                    remedy: format!("add --var {name}=VALUE"),
                     hides: Vec::new(),
                 });
             }
