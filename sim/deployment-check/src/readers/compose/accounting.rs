@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     model::{Deployment, Gap, Origin},
-    readers::{binary_size, refusal::CHECK_RUNNING, tree::Tree, variables},
+    readers::{binary_size, nodes::ROLES, refusal::CHECK_RUNNING, tree::Tree, variables},
 };
 use collections::SortedMap;
 use std::path::Path;
@@ -100,6 +100,7 @@ pub(super) fn account_for(nodes: &[&KafkaService<'_>], project: &Project<'_>, de
     }
     deployment.gaps.extend(shared_directory(nodes));
     deployment.gaps.extend(different_cluster_ids(nodes));
+    deployment.gaps.extend(missing_cluster_id(nodes));
 }
 
 fn gap(id: &str, value: &str, origin: Origin, cause: String, remedy: &str) -> Gap {
@@ -268,4 +269,22 @@ fn different_cluster_ids(nodes: &[&KafkaService<'_>]) -> Option<Gap> {
     let (_, origin, other) = ids.iter().find(|(id, ..)| id != first_id)?;
     let cause = format!("{first} and {other} have different cluster ids, so they form no cluster");
     Some(gap("CLUSTER_ID", "", origin.clone(), cause, "give all nodes the same CLUSTER_ID"))
+}
+
+/// Without an id, Confluent's image does not start, and Bitnami's formats each node with a random one.
+fn missing_cluster_id(nodes: &[&KafkaService<'_>]) -> Option<Gap> {
+    for kafka in nodes.iter().filter(|kafka| kafka.node.get(ROLES).is_some() && kafka.service.command().is_none()) {
+        let names = match kafka.image() {
+            Some(Image::Confluent) => vec!["CLUSTER_ID"],
+            Some(Image::Bitnami) if nodes.len() > 1 => vec!["KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID"],
+            _ => continue,
+        };
+        let environment = kafka.service.variables();
+        if !names.iter().any(|name| environment.get(*name).is_some_and(|id| !id.value.is_empty())) {
+            let cause = format!("{} has no {}, without which its image forms no cluster", kafka.node.name, names[0]);
+            let remedy = format!("give all nodes the same {}", names[0]);
+            return Some(gap("CLUSTER_ID", "", kafka.node.origin.clone(), cause, &remedy));
+        }
+    }
+    None
 }

@@ -109,3 +109,17 @@ fn verdict_says_that_nodes_share_machine() {
     let verdict = crate::verdict::CheckVerdict::of(&plan_of("c.yaml", COMPOSE), &[], &[]);
     assert!(verdict.coverage.contains("one machine"), "{}", verdict.coverage);
 }
+
+#[test]
+fn image_that_needs_cluster_id_is_open_question_without_one() {
+    for (image, name, is_asked) in [
+        ("confluentinc/cp-kafka:7.8.0", "CLUSTER_ID", false),
+        ("confluentinc/cp-kafka:7.8.0", "KAFKA_CLUSTER_ID", true),
+        ("bitnami/kafka:3.7", "KAFKA_KRAFT_CLUSTER_ID", false),
+        ("bitnami/kafka:3.7", "CLUSTER_ID", true),
+    ] {
+        let text =
+            COMPOSE.replace("apache/kafka:4.3.1", image).replace("KAFKA_HEAP_OPTS: -Xmx2g", &format!("{name}: a"));
+        assert_eq!(gap_ids(&one("c.yaml", &text)).contains(&"CLUSTER_ID"), is_asked, "{image} {name}");
+    }
+}
