@@ -66,7 +66,7 @@ fn problem(address: &str, caller: &Service, owner: Option<&KafkaService<'_>>, pr
     if host.is_empty() || has_other_route || variables::unresolved(address).is_some() {
         return None;
     }
-    if matches!(host, "localhost" | "127.0.0.1" | "[::1]") {
+    if is_loopback(host) {
         let is_caller = owner.is_some_and(|owner| owner.service.name == caller.name);
         return (!is_caller).then(|| format!("in each container, {host} is that container"));
     }
@@ -91,8 +91,20 @@ fn problem(address: &str, caller: &Service, owner: Option<&KafkaService<'_>>, pr
     } else if !listeners.is_empty() && !listeners.iter().any(is_bound) {
         Some(format!("{} does not listen on port {port}", reached.name))
     } else {
-        None
+        let listener = listeners.iter().find(|listener| split(listener).1 == port)?;
+        let is_binding_wrong = is_foreign(split(listener).0, reached, project);
+        is_binding_wrong.then(|| format!("{} listens only at {}", reached.name, split(listener).0))
     }
+}
+
+fn is_loopback(host: &str) -> bool {
+    matches!(host, "localhost" | "127.0.0.1" | "[::1]")
+}
+
+/// Returns whether a listener with this host gets no connection from the service's networks.
+fn is_foreign(host: &str, service: &Service, project: &Project<'_>) -> bool {
+    let is_own = service.hosts().contains(&host.to_lowercase());
+    is_loopback(host) || (!is_own && project.service_at(host).is_some_and(|other| other.name != service.name))
 }
 
 fn networks(service: &Service) -> Vec<String> {

@@ -123,3 +123,11 @@ fn image_that_needs_cluster_id_is_open_question_without_one() {
         assert_eq!(gap_ids(&one("c.yaml", &text)).contains(&"CLUSTER_ID"), is_asked, "{image} {name}");
     }
 }
+
+#[test]
+fn listener_on_loopback_or_at_name_of_other_node_is_open_question() {
+    for (host, is_asked) in [("0.0.0.0", false), ("localhost", true), ("north", true)] {
+        let deployment = one("c.yaml", &COMPOSE.replace("APPS://:9092", &format!("APPS://{host}:9092")));
+        assert_eq!(gap_ids(&deployment).contains(&"advertised.listeners"), is_asked, "{host}");
+    }
+}
