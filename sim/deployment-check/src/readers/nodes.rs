@@ -12,7 +12,7 @@ pub(super) const ROLES: &str = broker_keys::PROCESS_ROLES.name();
 pub(crate) const ZOOKEEPER: &str = "zookeeper.connect";
 pub(super) const RACK: &str = broker_keys::BROKER_RACK.name();
 pub(super) const VOTERS: &str = broker_keys::CONTROLLER_QUORUM_VOTERS.name();
-const BOOTSTRAP_SERVERS: &str = broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name();
+pub(super) const BOOTSTRAP_SERVERS: &str = broker_keys::CONTROLLER_QUORUM_BOOTSTRAP_SERVERS.name();
 pub(crate) const ID_KEYS: [&str; 2] = ["node.id", "broker.id"];
 /// The first id that ZooKeeper generates.
 const GENERATED_ID: i32 = 1001;

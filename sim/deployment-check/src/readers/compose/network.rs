@@ -6,7 +6,11 @@
 use super::{broker::KafkaService, project::Project, service::Service};
 use crate::{
     model::{Gap, Setting},
-    readers::{nodes::VOTERS, tree::Tree, variables},
+    readers::{
+        nodes::{BOOTSTRAP_SERVERS, VOTERS, ZOOKEEPER},
+        tree::Tree,
+        variables,
+    },
 };
 
 const ADVERTISED: &str = "advertised.listeners";
@@ -29,6 +33,13 @@ pub(super) fn gaps(nodes: &[&KafkaService<'_>], project: &Project<'_>) -> Vec<Ga
             let owner = nodes.iter().find(|kafka| id.is_some() && kafka.node.id() == id).copied();
             let problem = problem(voter, caller.service, owner, project);
             gaps.extend(problem.map(|problem| gap(VOTERS, voter, &caller.node.config[VOTERS], &problem)));
+        }
+        let key = if caller.node.zookeeper().is_some() { ZOOKEEPER } else { BOOTSTRAP_SERVERS };
+        for listed in caller.node.list(key) {
+            // ZooKeeper's last address may end in the cluster's path.
+            let address = listed.split_once('/').filter(|_| key == ZOOKEEPER).map_or(listed, |(server, _)| server);
+            let problem = problem_without_id(address, caller.service, project);
+            gaps.extend(problem.map(|problem| gap(key, address, &caller.node.config[key], &problem)));
         }
         for owner in nodes.iter().filter(|owner| owner.service.name != caller.service.name) {
             let Some(address) = address_for_brokers(owner) else { continue };
@@ -60,10 +71,7 @@ fn address_for_brokers<'a>(kafka: &'a KafkaService<'_>) -> Option<&'a str> {
 /// Says why `caller` does not reach `owner` at an address. Without an owner, no service has the id of that voter.
 fn problem(address: &str, caller: &Service, owner: Option<&KafkaService<'_>>, project: &Project<'_>) -> Option<String> {
     let (host, port) = split(address);
-    let mut hosts_file = caller.definition.get("extra_hosts").into_iter().map(Tree::canonical_text);
-    let has_other_route = caller.definition.get("network_mode").is_some_and(|mode| mode.text() != Some("bridge"))
-        || hosts_file.any(|entries| entries.contains(host));
-    if host.is_empty() || has_other_route || variables::unresolved(address).is_some() {
+    if may_lead_anywhere(address, caller) {
         return None;
     }
     if is_loopback(host) {
@@ -95,6 +103,33 @@ fn problem(address: &str, caller: &Service, owner: Option<&KafkaService<'_>>, pr
         let is_binding_wrong = is_foreign(split(listener).0, reached, project);
         is_binding_wrong.then(|| format!("{} listens only at {}", reached.name, split(listener).0))
     }
+}
+
+/// Like [`problem`], for an address of ZooKeeper or of a dynamic quorum, which does not say whose it is.
+fn problem_without_id(address: &str, caller: &Service, project: &Project<'_>) -> Option<String> {
+    let (host, _) = split(address);
+    if may_lead_anywhere(address, caller) {
+        return None;
+    }
+    if is_loopback(host) {
+        return Some(format!("in each container, {host} is that container"));
+    }
+
+    let Some(reached) = project.service_at(host) else {
+        let may_be_elsewhere = host.contains(['.', ':']) || has_external_network(project);
+        return (!may_be_elsewhere).then(|| format!("no service has the name {host}"));
+    };
+    let shares_network = networks(caller).iter().any(|network| networks(reached).contains(network));
+    (!shares_network).then(|| format!("{} and {} share no network", caller.name, reached.name))
+}
+
+/// Returns whether something else than the project's networks decides where an address leads.
+fn may_lead_anywhere(address: &str, caller: &Service) -> bool {
+    let (host, _) = split(address);
+    let mut hosts_file = caller.definition.get("extra_hosts").into_iter().map(Tree::canonical_text);
+    let has_other_route = caller.definition.get("network_mode").is_some_and(|mode| mode.text() != Some("bridge"))
+        || hosts_file.any(|entries| entries.contains(host));
+    host.is_empty() || has_other_route || variables::unresolved(address).is_some()
 }
 
 fn is_loopback(host: &str) -> bool {

@@ -131,3 +131,18 @@ fn listener_on_loopback_or_at_name_of_other_node_is_open_question() {
         assert_eq!(gap_ids(&deployment).contains(&"advertised.listeners"), is_asked, "{host}");
     }
 }
+
+#[test]
+fn address_of_zookeeper_or_of_dynamic_quorum_must_lead_to_service() {
+    for (address, is_asked) in [("z:2181/kafka", false), ("zookeeper:2181", true), ("localhost:2181", true)] {
+        let broker = format!("{{ image: cp-kafka, environment: ['KAFKA_ZOOKEEPER_CONNECT={address}'] }}");
+        let deployment = one("c.yaml", &format!("services: {{ z: {{ image: zookeeper }}, a: {broker}, b: {broker} }}"));
+        assert_eq!(gap_ids(&deployment).contains(&"zookeeper.connect"), is_asked, "{address}");
+    }
+
+    let voters = "VOTERS: 1@north:9093,2@east:9093,3@west:9093";
+    for (last, is_asked) in [("west", false), ("south", true)] {
+        let text = COMPOSE.replace(voters, &format!("BOOTSTRAP_SERVERS: north:9093,east:9093,{last}:9093"));
+        assert_eq!(gap_ids(&one("c.yaml", &text)).contains(&"controller.quorum.bootstrap.servers"), is_asked, "{last}");
+    }
+}
