@@ -3,6 +3,7 @@
 use super::{
     broker::{CLUSTER_ID_VARIABLES, KafkaService},
     image::Image,
+    network,
     project::Project,
     service::{Service, is_named_volume, source_and_target},
 };
@@ -14,7 +15,7 @@ use collections::SortedMap;
 use std::path::Path;
 
 /// The keys that this module or another reader of a service evaluates.
-const EVALUATED: [&str; 19] = [
+const EVALUATED: [&str; 20] = [
     "command",
     "configs",
     "container_name",
@@ -29,6 +30,7 @@ const EVALUATED: [&str; 19] = [
     "links",
     "mem_limit",
     "networks",
+    "ports",
     "profiles",
     "scale",
     "tmpfs",
@@ -36,7 +38,7 @@ const EVALUATED: [&str; 19] = [
     "working_dir",
 ];
 /// The starts of the keys that change neither a node's properties, nor its data, nor how it stops.
-const HARMLESS: [&str; 36] = [
+const HARMLESS: [&str; 35] = [
     "annotations",
     "attach",
     "cap_",
@@ -61,7 +63,6 @@ const HARMLESS: [&str; 36] = [
     "memswap_limit",
     "oom_",
     "platform",
-    "ports",
     "privileged",
     "pull_",
     "restart",
@@ -99,6 +100,7 @@ pub(super) fn account_for(nodes: &[&KafkaService<'_>], project: &Project<'_>, de
         }
     }
     deployment.gaps.extend(shared_directory(nodes));
+    deployment.gaps.extend(shared_port(nodes));
     deployment.gaps.extend(different_cluster_ids(nodes));
     deployment.gaps.extend(missing_cluster_id(nodes));
 }
@@ -246,6 +248,71 @@ fn shared_directory(nodes: &[&KafkaService<'_>]) -> Option<Gap> {
                 let cause =
                     format!("{other} and {} keep their data in one {kind}, so only one can start", service.name);
                 return Some(gap("volumes", &source.value, source.origin.clone(), cause, "give each node its own"));
+            }
+        }
+    }
+    None
+}
+
+/// A port of the machine that a node takes.
+struct HostPort<'a> {
+    /// Empty for all interfaces.
+    address: &'a str,
+    number: u16,
+    origin: Origin,
+}
+
+impl<'a> HostPort<'a> {
+    /// Returns `None` for a range or a variable, and for a port that Docker chooses.
+    fn new(address: &'a str, number: &str, origin: Origin) -> Option<Self> {
+        let number = number.parse::<u16>().ok().filter(|number| *number != 0)?;
+        Some(Self { address: if address == "0.0.0.0" { "" } else { address }, number, origin })
+    }
+
+    /// Reads an entry of `ports`, such as `127.0.0.1:19092:9092`.
+    fn published(entry: &'a Tree) -> Option<Self> {
+        let Some(text) = entry.text() else {
+            return Self::new(
+                entry.text_at("host_ip").unwrap_or_default(),
+                entry.text_at("published")?,
+                entry.origin(),
+            );
+        };
+        let (outside, _) = text.rsplit_once(':')?;
+        let (address, number) = outside.rsplit_once(':').unwrap_or(("", outside));
+        Self::new(address, number, entry.origin())
+    }
+
+    fn overlaps(&self, other: &HostPort<'_>) -> bool {
+        let shares_interface = self.address == other.address || self.address.is_empty() || other.address.is_empty();
+        self.number == other.number && shares_interface
+    }
+}
+
+fn host_ports<'a>(kafka: &'a KafkaService<'_>) -> Vec<HostPort<'a>> {
+    let definition = &kafka.service.definition;
+    if definition.text_at("network_mode") != Some("host") {
+        return definition.items_at("ports").iter().filter_map(HostPort::published).collect();
+    }
+    let mut ports = Vec::new();
+    for listener in kafka.node.list("listeners") {
+        let (address, number) = network::split(listener);
+        ports.extend(HostPort::new(address, number, kafka.node.config["listeners"].origin.clone()));
+    }
+    ports
+}
+
+/// The node that starts second finds the port in use.
+fn shared_port(nodes: &[&KafkaService<'_>]) -> Option<Gap> {
+    for (index, kafka) in nodes.iter().enumerate() {
+        for port in host_ports(kafka) {
+            for other in &nodes[..index] {
+                if host_ports(other).iter().any(|taken| taken.overlaps(&port)) {
+                    let number = port.number.to_string();
+                    let names = format!("{} and {}", other.service.name, kafka.service.name);
+                    let cause = format!("{names} both take the machine's port {number}, so only one can start");
+                    return Some(gap("ports", &number, port.origin.clone(), cause, "give each node its own"));
+                }
             }
         }
     }

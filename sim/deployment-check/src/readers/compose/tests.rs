@@ -146,3 +146,18 @@ fn address_of_zookeeper_or_of_dynamic_quorum_must_lead_to_service() {
         assert_eq!(gap_ids(&one("c.yaml", &text)).contains(&"controller.quorum.bootstrap.servers"), is_asked, "{last}");
     }
 }
+
+#[test]
+fn port_of_machine_that_two_nodes_take_is_open_question() {
+    for (of_north, of_east, is_asked) in [
+        ("ports: ['9092:9092']", "ports: ['127.0.0.1:9092:9094']", true),
+        ("ports: ['9092:9092']", "ports: [{ published: 9092, target: 9092 }]", true),
+        ("network_mode: host", "network_mode: host", true),
+        ("ports: ['19092:9092', '9092']", "ports: ['29092:9092', '9092']", false),
+        ("ports: ['127.0.0.1:9092:9092']", "ports: ['127.0.0.2:9092:9092']", false),
+    ] {
+        let text = COMPOSE.replace("\n  north:\n", &format!("\n  north:\n    {of_north}\n"));
+        let text = text.replace("\n  east:\n", &format!("\n  east:\n    {of_east}\n"));
+        assert_eq!(gap_ids(&one("c.yaml", &text)).contains(&"ports"), is_asked, "{of_east}");
+    }
+}
