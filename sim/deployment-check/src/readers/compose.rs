@@ -12,6 +12,7 @@ mod image;
 mod network;
 mod project;
 mod service;
+mod startup;
 mod topics;
 
 pub(super) use image::is_broker_image;
@@ -41,6 +42,7 @@ pub(super) fn read(
     for (first, project) in projects(files, context, findings)? {
         findings.profiles.extend(project.services.values().flat_map(|service| service.profiles.clone()));
 
+        findings.gaps.extend(declarations::spring_overrides(&project));
         let clusters = clusters(&project, context)?;
         if clusters.is_empty() {
             brokerless.push((first, project));
@@ -265,6 +267,7 @@ fn clusters(project: &Project<'_>, context: &Context<'_>) -> Result<Vec<FoundClu
         own.retain(|kafka| members.iter().any(|member| member.name == kafka.node.name));
         let mut deployment = cluster(&members, &own, project);
         if let Ok(deployment) = &mut deployment {
+            deployment.gaps.extend(startup::gaps(&own, context));
             deployment.declarations.extend(own.iter().map(|kafka| declarations::node(kafka, context)));
             deployment.declarations.extend(declarations::others(project, &kafka_services, context));
             add_topics(project, context, deployment);

@@ -94,8 +94,10 @@ impl<'a> Sources<'a> {
         } else if documents.first().is_some_and(terraform::is_plan_or_state) {
             self.terraform.push((file, documents.remove(0)));
         } else if documents.iter().any(|document| spring::is_configuration(&file.path, &document.flatten())) {
+            check_keys_are_unique(file)?;
             self.spring.push((file, documents.iter().map(Tree::flatten_for_spring).collect()));
         } else if documents.first().is_some_and(is_compose) {
+            check_keys_are_unique(file)?;
             self.compose.extend(documents.into_iter().map(|document| (file, document)));
         } else {
             return Err(refusal::of_other_tree(file));
@@ -112,6 +114,11 @@ impl<'a> Sources<'a> {
             self.beside_strimzi.push((file, resource.clone()));
         }
     }
+}
+
+fn check_keys_are_unique(file: &InputFile) -> Result<(), Refusal> {
+    let parsed = tree::parse_with_unique_keys(&file.path, &spring::without_build_tokens(&file.text));
+    parsed.map(drop).map_err(|error| refusal::of_syntax(file, error))
 }
 
 /// Recognizes YAML and JSON without their extension, as on standard input. Properties have no nested values.

@@ -56,7 +56,7 @@ impl NodeSource {
         self.list(key).into_iter().filter_map(|voter| voter.rsplit('@').next()).map(String::from).collect()
     }
 
-    fn voter_ids(&self) -> Vec<i32> {
+    pub fn voter_ids(&self) -> Vec<i32> {
         self.list(VOTERS).into_iter().filter_map(|voter| voter.split_once('@')?.0.parse().ok()).collect()
     }
 

@@ -149,7 +149,11 @@ pub(super) fn of_text(file: &InputFile) -> Option<Refusal> {
     let has_block = file.text.lines().any(|line| line.starts_with("resource \"") || line.starts_with("module \""));
     let (reason, remedy) = match extension(&file.path) {
         _ if file.text.starts_with("PK\u{3}") => ("this is an archive, such as Terraform's binary plan", GIVE_PLAN),
-        _ if file.text.contains('\0') => ("this is not a text file in UTF-8", GIVE_SUPPORTED),
+        _ if file.text.contains('\0') => {
+            let mut refusal = Refusal::new(file, "this is not a text file in UTF-8", GIVE_SUPPORTED);
+            refusal.matters |= configures_spring_client(file);
+            return Some(refusal);
+        }
         _ if is_report(file) => ("this is a report of gregor", GIVE_SUPPORTED),
         extension if has_block || matches!(extension, "tf" | "tfvars" | "hcl") || file.path.ends_with(".tf.json") => {
             ("this is Terraform's source, whose values only Terraform can work out", GIVE_PLAN)
@@ -190,8 +194,13 @@ pub(super) fn of_template(file: &InputFile) -> Option<Refusal> {
 pub(super) fn of_syntax(file: &InputFile, error: ScenarioError) -> Refusal {
     let mut refusal = Refusal::new(file, error.message, "correct the file");
     refusal.origin.line = error.line;
-    refusal.matters |= file.text.contains("spring") && file.text.contains("kafka");
+    refusal.matters |= configures_spring_client(file);
     refusal
+}
+
+fn configures_spring_client(file: &InputFile) -> bool {
+    let text = file.text.replace('\0', "");
+    text.contains("spring") && text.contains("kafka")
 }
 
 /// Names Kubernetes resources among which is none that Strimzi's reader takes.

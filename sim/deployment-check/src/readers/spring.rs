@@ -53,7 +53,7 @@ pub(super) fn without_build_tokens(text: &str) -> String {
 /// Returns the documents of a file. In a properties file, a line `#---` separates them.
 pub(super) fn parse(file: &InputFile) -> Result<Vec<Settings>, ScenarioError> {
     if matches!(extension(&file.path), "yml" | "yaml") {
-        return Ok(tree::parse(&file.path, &without_build_tokens(&file.text))?
+        return Ok(tree::parse_with_unique_keys(&file.path, &without_build_tokens(&file.text))?
             .iter()
             .map(Tree::flatten_for_spring)
             .collect());
@@ -109,11 +109,16 @@ pub(super) fn read(
     for (home, members) in homes {
         let application = SpringApplication::load(home, &members, context)?;
         if has_standard_name(&members[0].0.path) {
-            imported.extend(application.paths().cloned());
+            // The files beside a build file belong to the application that it builds.
+            let is_foreign = |path: &&String| !has_standard_name(path) || home.ends_with(loading::RESOURCES);
+            imported.extend(application.paths().filter(is_foreign).cloned());
         }
         applications.push((home, members, application));
     }
-    applications.retain(|(home, ..)| !imported.contains(&normalized(home)));
+    applications.retain(|(home, members, _)| {
+        home.ends_with(loading::RESOURCES)
+            || !members.iter().all(|(file, _)| imported.contains(&normalized(&file.path)))
+    });
 
     for (home, members, mut application) in applications {
         findings.profiles.extend(application.profiles());

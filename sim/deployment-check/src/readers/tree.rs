@@ -249,6 +249,19 @@ fn item_names(items: &[Tree]) -> Vec<String> {
 /// # Errors
 /// The syntax is invalid, or the file is nested too deeply or expands too much.
 pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Tree>, ScenarioError> {
+    Ok(build(path, text)?.documents)
+}
+
+/// Like [`parse`], but refuses a mapping that has a key twice, as Compose and Spring Boot do.
+pub(super) fn parse_with_unique_keys(path: &str, text: &str) -> Result<Vec<Tree>, ScenarioError> {
+    let builder = build(path, text)?;
+    match builder.repeated_key {
+        Some(key) => Err(key.origin().error(format!("the key {} is here twice", key.text().unwrap_or_default()))),
+        None => Ok(builder.documents),
+    }
+}
+
+fn build(path: &str, text: &str) -> Result<Builder, ScenarioError> {
     let mut builder = Builder { file: path.into(), ..Builder::default() };
     for next in Parser::new_from_str(text) {
         let (event, span) = next.map_err(|error| {
@@ -261,7 +274,7 @@ pub(super) fn parse(path: &str, text: &str) -> Result<Vec<Tree>, ScenarioError> 
         }
     }
     builder.documents.retain(|document| !matches!(document.content, Content::Null));
-    Ok(builder.documents)
+    Ok(builder)
 }
 
 #[derive(Default)]
@@ -271,6 +284,7 @@ struct Builder {
     open: Vec<OpenCollection>,
     anchors: SortedMap<usize, Tree>,
     copied_bytes: usize,
+    repeated_key: Option<Tree>,
 }
 
 /// A list or a mapping whose end is still to come.
@@ -318,6 +332,11 @@ impl Builder {
             }
             Event::MappingEnd { .. } => {
                 let map = self.open.pop()?;
+                let mut names = SortedSet::new();
+                let is_repeated =
+                    |key: &&Tree| key.text().is_some_and(|name| name != "<<" && !names.insert(name.to_owned()));
+                let repeated = map.children.iter().step_by(2).find(is_repeated);
+                self.repeated_key = self.repeated_key.take().or_else(|| repeated.cloned());
                 self.finish(Tree { content: Content::Map(pair_up(map.children)), ..map.tree }, map.anchor)
             }
             _ => Some(()),

@@ -3,8 +3,8 @@
 //! A variable without a value stays in the text as `${NAME}`. Whether that matters depends on the key, and is decided
 //! once all files are read. The environment of the process is never used, so every machine gets the same result.
 
-use super::InputFile;
-use crate::model::{Origin, Setting, Settings};
+use super::{InputFile, file_name};
+use crate::model::{Gap, Origin, Setting, Settings};
 
 /// The most variables that one value may expand. Spring's placeholders can refer to each other in a circle.
 const EXPANSIONS_MAX: usize = 200;
@@ -139,11 +139,12 @@ pub(super) fn assignments(path: &str, text: &str, outer: Lookup<'_>) -> Settings
 }
 
 /// Adds the variables of a file in the syntax of Compose's `.env` to `variables`. A value may use `outer`, and then those.
-/// A name without a value takes that of `outer`, or else of the shell, which is unknown.
-pub(super) fn read_env_file(file: &InputFile, outer: Lookup<'_>, variables: &mut Settings) {
+/// A name without a value takes that of `outer`, or else of the shell, which is unknown. Returns a gap for the first line
+/// at which Compose stops with an error.
+pub(super) fn read_env_file(file: &InputFile, outer: Lookup<'_>, variables: &mut Settings) -> Option<Gap> {
     let mut lines = (1..).zip(file.text.lines());
     while let Some((number, line)) = lines.next() {
-        let line = line.trim().trim_start_matches("export ");
+        let line = line.trim().trim_start_matches("export ").trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
@@ -155,8 +156,19 @@ pub(super) fn read_env_file(file: &InputFile, outer: Lookup<'_>, variables: &mut
             }
             None => (line, lookup(line).unwrap_or_else(|| placeholder(line))),
         };
+        if !name.chars().all(|symbol| symbol.is_alphanumeric() || "_.-[]".contains(symbol)) {
+            return Some(Gap {
+                id: "env-file".into(),
+                value: file_name(&file.path).into(),
+                origin: Origin::at(&file.path, number),
+                cause: "Compose refuses this line, because it does not start with the name of a variable".into(),
+                remedy: "write NAME=value, and save the file as UTF-8".into(),
+                hides: Vec::new(),
+            });
+        }
         variables.insert(name.to_owned(), Setting::stated(value, Origin::at(&file.path, number)));
     }
+    None
 }
 
 /// Returns the value of a variable, unless only the shell could have set it.

@@ -5,7 +5,7 @@ use super::{
     image::Image,
     network,
     project::Project,
-    service::{Service, is_named_volume, source_and_target},
+    service::{is_named_volume, is_read_only, source_and_target},
 };
 use crate::{
     model::{Deployment, Gap, Origin},
@@ -75,6 +75,8 @@ const HARMLESS: [&str; 35] = [
     "ulimits",
     "user",
 ];
+/// What `kafka-server-start.sh` takes for a missing `KAFKA_HEAP_OPTS`.
+const DEFAULT_HEAP_OPTIONS: &str = "-Xmx1G";
 /// The id with which Apache's image formats a node unless `CLUSTER_ID` is set.
 const APACHE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
@@ -82,7 +84,7 @@ const APACHE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 pub(super) fn account_for(nodes: &[&KafkaService<'_>], project: &Project<'_>, deployment: &mut Deployment) {
     for kafka in nodes {
         deployment.gaps.extend(unevaluated_keys(kafka));
-        deployment.gaps.extend(memory_gap(kafka.service));
+        deployment.gaps.extend(memory_gap(kafka));
         for directory in directories(kafka) {
             match place(kafka, &directory, project) {
                 DataPlace::Volume => {}
@@ -105,7 +107,7 @@ pub(super) fn account_for(nodes: &[&KafkaService<'_>], project: &Project<'_>, de
     deployment.gaps.extend(missing_cluster_id(nodes));
 }
 
-fn gap(id: &str, value: &str, origin: Origin, cause: String, remedy: &str) -> Gap {
+pub(super) fn gap(id: &str, value: &str, origin: Origin, cause: String, remedy: &str) -> Gap {
     Gap { id: id.into(), value: value.into(), origin, cause, remedy: remedy.into(), hides: Vec::new() }
 }
 
@@ -144,11 +146,14 @@ fn allows_controlled_shutdown(duration: &str) -> bool {
 }
 
 /// The kernel kills a JVM whose heap outgrows its container.
-fn memory_gap(service: &Service) -> Option<Gap> {
+fn memory_gap(kafka: &KafkaService<'_>) -> Option<Gap> {
+    let service = kafka.service;
     let limit = service.definition.setting_at("mem_limit");
     let limit = limit.or(service.definition.setting_at("deploy.resources.limits.memory"))?;
-    let options = service.variables().remove("KAFKA_HEAP_OPTS")?;
-    let heap = options.value.split(' ').find_map(|option| option.strip_prefix("-Xmx"))?;
+    let has_jvm = kafka.image().is_some() && !service.image.as_ref()?.value.contains("kafka-native");
+    let stated = service.variables().remove("KAFKA_HEAP_OPTS").map(|options| options.value);
+    let options = stated.or(has_jvm.then(|| DEFAULT_HEAP_OPTIONS.into()))?;
+    let heap = options.split(' ').find_map(|option| option.strip_prefix("-Xmx"))?;
     let cause = format!("the heap of {heap} does not fit into the limit of {}", limit.value);
     (binary_size(heap)? > binary_size(&limit.value)?)
         .then(|| gap("mem_limit", &limit.value, limit.origin.clone(), cause, "raise the limit, or lower -Xmx"))
@@ -207,14 +212,13 @@ fn place(kafka: &KafkaService<'_>, directory: &str, project: &Project<'_>) -> Da
     let source = source_and_target(entry).map(|(source, _)| source).unwrap_or_default();
     let declared = project.document.as_ref().and_then(|document| document.get("volumes")?.get(source));
     let option = |path: &str| declared.and_then(|volume| volume.text_at(path));
-    let modes = entry.text().and_then(|text| text.split(':').nth(2)).unwrap_or_default();
     let is_in_host_memory = Path::new(source).starts_with("/dev/shm");
     if key == "tmpfs"
         || [entry.text_at("type"), option("driver_opts.type")].contains(&Some("tmpfs"))
         || is_in_host_memory
     {
         DataPlace::Memory(entry.origin())
-    } else if modes.split(',').any(|mode| mode == "ro") || entry.text_at("read_only") == Some("true") {
+    } else if is_read_only(entry) {
         doubt(entry, format!("the volume at {target} is read-only"))
     } else if option("driver").is_some_and(|driver| driver != "local")
         || option("driver_opts.type").is_some_and(|kind| kind != "none")

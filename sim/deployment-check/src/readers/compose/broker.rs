@@ -88,6 +88,12 @@ impl<'a> KafkaService<'a> {
         Image::named(&self.service.image.as_ref()?.value)
     }
 
+    /// Returns whether an entry of `listeners` is for the controller.
+    pub fn is_controller_listener(&self, address: &str) -> bool {
+        let names = self.node.list("controller.listener.names");
+        names.iter().any(|name| name.eq_ignore_ascii_case(network::listener_name(address)))
+    }
+
     /// Returns the paths of the data within the container.
     pub fn directories(&self) -> Storage {
         let default_directory = self.image().map_or(DEFAULT_DIRECTORY, Image::data_directory);
@@ -307,6 +313,13 @@ fn mounted_properties(service: &Service) -> Option<&str> {
     service.mounts.keys().map(String::as_str).find(|path| names.contains(&file_name(path)))
 }
 
+/// Returns whether a script calls Kafka's own start script, or that of an image.
+pub(super) fn starts_kafka(script: &str) -> bool {
+    [START_SCRIPT, "docker/run", "docker/launch", "kafka/run.sh", "start-kafka.sh"]
+        .iter()
+        .any(|run| script.contains(run))
+}
+
 fn is_node(service: &Service, image: Option<Image>) -> bool {
     let mut variables = service.variables();
     // Confluent's examples give this value to the containers that only run tools.
@@ -318,9 +331,7 @@ fn is_node(service: &Service, image: Option<Image>) -> bool {
     match service.command() {
         Some(command) if command.value.contains(START_SCRIPT) => true,
         Some(command) if image.is_some() => {
-            let starts_image =
-                ["docker/run", "kafka/run.sh", "start-kafka.sh"].iter().any(|run| command.value.contains(run));
-            starts_image || (is_configured && !command.value.contains("kafka-topics"))
+            starts_kafka(&command.value) || (is_configured && !command.value.contains("kafka-topics"))
         }
         None if image.is_some() => true,
         _ => is_configured || mounted_properties(service).is_some(),

@@ -1,11 +1,15 @@
 //! Pure. Declares the services of a Compose project, as far as they concern Kafka.
 
-use super::{broker::KafkaService, image::split_reference, project::Project, service::Service};
+use super::{accounting::gap, broker::KafkaService, image::split_reference, project::Project, service::Service};
 use crate::{
-    model::{Basis, Declaration, PropertyOwner, Setting, kind, path},
-    readers::{Context, file_name, refusal, unread},
+    model::{Basis, Declaration, Gap, PropertyOwner, Setting, kind, path},
+    readers::{Context, file_name, keys, refusal, unread},
 };
 use scenario::image_variables;
+
+/// The words in those of Spring's keys that are addresses, names, formats or logins, without their punctuation.
+const SPRING_HARMLESS: [&str; 11] =
+    ["bootstrap", "clientid", "groupid", "jaas", "json", "sasl", "schema", "security", "serializer", "ssl", "topic"];
 
 /// Returns all that a service states about a node. Its properties are those with which it starts.
 pub(super) fn node(kafka: &KafkaService<'_>, context: &Context<'_>) -> Declaration {
@@ -66,6 +70,27 @@ pub(super) fn others(project: &Project<'_>, nodes: &[KafkaService<'_>], context:
         declarations.push(declaration);
     }
     declarations
+}
+
+/// Returns a gap for each variable that overrides a client's setting in the files of a Spring application. Which
+/// application a service runs is unknown.
+pub(super) fn spring_overrides(project: &Project<'_>) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    for service in project.services.values().filter(|service| !unread::only_observes(&service.name)) {
+        for (name, variable) in service.variables() {
+            let letters = keys::letters(&name);
+            let is_override = match letters.strip_prefix("springkafka") {
+                Some(key) => !SPRING_HARMLESS.iter().any(|word| key.contains(word)),
+                None => letters == "springapplicationjson" && unread::is_about_kafka(&variable.value),
+            };
+            if is_override {
+                let cause =
+                    format!("{name} overrides the files of the application {}, and no run has it", service.name);
+                gaps.push(gap(&name, "", variable.origin, cause, "move the setting to the application's files"));
+            }
+        }
+    }
+    gaps
 }
 
 /// Returns a service with all its keys, its variables and the files that it mounts.

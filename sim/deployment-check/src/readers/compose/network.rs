@@ -13,12 +13,17 @@ use crate::{
     },
 };
 
-const ADVERTISED: &str = "advertised.listeners";
+pub(super) const ADVERTISED: &str = "advertised.listeners";
 
 /// Returns the host and the port of `NAME://host:port`, `id@host:port` or `host`.
 pub(super) fn split(address: &str) -> (&str, &str) {
     let address = address.rsplit(['@', '/']).next().unwrap_or_default();
     address.rsplit_once(':').unwrap_or((address, ""))
+}
+
+/// Returns the name in `NAME://host:port`.
+pub(super) fn listener_name(address: &str) -> &str {
+    address.split(':').next().unwrap_or_default().trim()
 }
 
 /// Returns a gap for each address that does not lead to its node. A single node needs to reach no other.
@@ -31,7 +36,8 @@ pub(super) fn gaps(nodes: &[&KafkaService<'_>], project: &Project<'_>) -> Vec<Ga
         for voter in caller.node.list(VOTERS) {
             let id = voter.split('@').next().and_then(|id| id.parse().ok());
             let owner = nodes.iter().find(|kafka| id.is_some() && kafka.node.id() == id).copied();
-            let problem = problem(voter, caller.service, owner, project);
+            let problem =
+                problem(voter, caller.service, owner, project).or_else(|| other_listener(voter, owner?, project));
             gaps.extend(problem.map(|problem| gap(VOTERS, voter, &caller.node.config[VOTERS], &problem)));
         }
         let key = if caller.node.zookeeper().is_some() { ZOOKEEPER } else { BOOTSTRAP_SERVERS };
@@ -64,7 +70,7 @@ fn gap(key: &str, address: &str, setting: &Setting, problem: &str) -> Gap {
 fn address_for_brokers<'a>(kafka: &'a KafkaService<'_>) -> Option<&'a str> {
     let stated = kafka.node.get("inter.broker.listener.name").or(kafka.node.get("security.inter.broker.protocol"));
     let name = stated.map_or("PLAINTEXT", |setting| &setting.value);
-    let has_name = |address: &&str| address.split(':').next().is_some_and(|own| own.eq_ignore_ascii_case(name));
+    let has_name = |address: &&str| listener_name(address).eq_ignore_ascii_case(name);
     kafka.node.list(ADVERTISED).into_iter().find(has_name)
 }
 
@@ -85,7 +91,8 @@ fn problem(address: &str, caller: &Service, owner: Option<&KafkaService<'_>>, pr
     };
     let Some(owner) = owner else {
         // A script may work out the id of that service.
-        let is_running = reached.replicas != Some(0) && reached.command().is_some();
+        let is_running =
+            reached.replicas != Some(0) && reached.command().is_some() && reached.is_active(&project.active_profiles());
         return (!is_running).then(|| format!("{} is no running node with that id", reached.name));
     };
     let listeners = owner.node.list("listeners");
@@ -103,6 +110,17 @@ fn problem(address: &str, caller: &Service, owner: Option<&KafkaService<'_>>, pr
         let is_binding_wrong = is_foreign(split(listener).0, reached, project);
         is_binding_wrong.then(|| format!("{} listens only at {}", reached.name, split(listener).0))
     }
+}
+
+/// Says so if the address of a voter leads to a listener of its broker.
+fn other_listener(voter: &str, owner: &KafkaService<'_>, project: &Project<'_>) -> Option<String> {
+    let (host, port) = split(voter);
+    let listeners = owner.node.list("listeners");
+    let listener = listeners.iter().find(|listener| split(listener).1 == port)?;
+    let is_direct = project.service_at(host)?.name == owner.service.name;
+    let has_other = listeners.iter().any(|other| owner.is_controller_listener(other));
+    (is_direct && has_other && !owner.is_controller_listener(listener))
+        .then(|| format!("port {port} of {} is not that of its controller", owner.service.name))
 }
 
 /// Like [`problem`], for an address of ZooKeeper or of a dynamic quorum, which does not say whose it is.

@@ -83,7 +83,8 @@ impl<'a> Project<'a> {
     fn add_defaults(&mut self, files: &[InputFile]) {
         let mut assigned = Settings::new();
         for file in files {
-            variables::read_env_file(file, &|name| self.variable(name), &mut assigned);
+            let gap = variables::read_env_file(file, &|name| self.variable(name), &mut assigned);
+            self.gaps.extend(gap);
         }
         assigned.retain(|name, _| variables::known_value(&self.defaults, name).is_none());
         self.defaults.extend(assigned);

@@ -87,7 +87,7 @@ impl Service {
             match project.open(path, &entry.origin()) {
                 // A file that is listed twice keeps its first position.
                 Some(file) if !read.insert(normalized(&file.path)) => {}
-                Some(file) => variables::read_env_file(&file, &outer, &mut self.variables),
+                Some(file) => self.gaps.extend(variables::read_env_file(&file, &outer, &mut self.variables)),
                 None if entry.text_at("required") == Some("false") => {}
                 None => self.gaps.push(missing(path, &entry.origin())),
             }
@@ -225,9 +225,7 @@ fn keep_volume_options(service: &mut Service, entry: &Tree, document: &Tree) {
     }
 
     // A named volume is for data. A mounted file is often read-only, and takes no harm from that.
-    let modes = entry.text().and_then(|text| text.split(':').nth(2)).unwrap_or_default();
-    let is_read_only = modes.split(',').any(|mode| mode == "ro") || entry.text_at("read_only") == Some("true");
-    if is_read_only && (mount(entry, document).is_none() || target.contains("data")) {
+    if is_read_only(entry) && (mount(entry, document).is_none() || target.contains("data")) {
         service.other_keys.insert(path::child("read_only", target), entry.clone());
     } else {
         service.other_keys.remove(&path::child("read_only", target));
@@ -239,7 +237,8 @@ fn mount(entry: &Tree, document: &Tree) -> Option<(String, Setting)> {
     let (source, target) = source_and_target(entry)?;
     let path = match document.get("configs").and_then(|configs| configs.get(source)) {
         Some(config) => config.text_at("file").unwrap_or(source),
-        None if source.starts_with(['.', '/', '~', '$']) || entry.text_at("type") == Some("bind") => source,
+        None if source.starts_with(['.', '/', '~', '$']) || has_drive(source) => source,
+        None if entry.text_at("type") == Some("bind") => source,
         None => return None,
     };
     Some((target.into(), Setting::stated(path.replace("${PWD}", "."), entry.origin())))
@@ -258,12 +257,32 @@ fn volume(entry: &Tree, document: &Tree) -> Option<(String, Setting)> {
         Some((_, path)) => path.value.trim_end_matches('/').to_owned(),
         None => format!("volume {}", declared.and_then(|volume| volume.text_at("name")).unwrap_or(source)),
     };
-    Some((target.into(), Setting::stated(place, entry.origin())))
+    let subpath = entry.text_at("volume.subpath").map(|path| format!("/{path}")).unwrap_or_default();
+    Some((target.into(), Setting::stated(place + &subpath, entry.origin())))
 }
 
 pub(super) fn source_and_target(entry: &Tree) -> Option<(&str, &str)> {
-    let mut short = entry.text().into_iter().flat_map(|text| text.split(':'));
+    let mut short = short_fields(entry);
     let source = entry.text_at("source").or(short.next())?;
     let target = entry.text_at("target").or(short.next())?;
     Some((source, target.trim_end_matches('/')))
+}
+
+pub(super) fn is_read_only(entry: &Tree) -> bool {
+    let modes = short_fields(entry).nth(2).unwrap_or_default();
+    modes.split(',').any(|mode| mode == "ro") || entry.text_at("read_only") == Some("true")
+}
+
+/// Splits `source:target:modes`.
+fn short_fields(entry: &Tree) -> impl Iterator<Item = &str> {
+    entry.text().into_iter().flat_map(|text| {
+        let start = if has_drive(text) && text[2..].contains(':') { 2 } else { 0 };
+        let end = text[start..].find(':').map_or(text.len(), |at| start + at);
+        [&text[..end]].into_iter().chain(text[end..].split(':').skip(1))
+    })
+}
+
+/// Returns whether a path starts with a drive of Windows, as Compose takes a single letter before a colon.
+fn has_drive(path: &str) -> bool {
+    matches!(path.as_bytes(), [letter, b':', b'/' | b'\\', ..] if letter.is_ascii_alphabetic())
 }

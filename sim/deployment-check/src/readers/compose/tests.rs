@@ -161,3 +161,59 @@ fn port_of_machine_that_two_nodes_take_is_open_question() {
         assert_eq!(gap_ids(&one("c.yaml", &text)).contains(&"ports"), is_asked, "{of_east}");
     }
 }
+
+#[test]
+fn node_that_cannot_start_or_join_is_open_question() {
+    let of_north = |line: &str| format!("{NORTH_VOLUME}\n    {line}");
+    for (old, new, id) in [
+        ("LISTENER_NAME: APPS", "LISTENER_NAME: OTHER", Some("inter.broker.listener.name")),
+        ("APPS://east:9092", "APPS://0.0.0.0:9092", Some("advertised.listeners")),
+        ("2@east:9093", "2@east:9092", Some("controller.quorum.voters")),
+        ("NODE_ID: 1,", "NODE_ID: 1, KAFKA_CONTROLLER_QUORUM_VOTERS: 1@north:9093,", Some("controller.quorum.voters")),
+        ("image: apache/kafka:4.3.1", "container_name: kafka\n    image: apache/kafka:4.3.1", Some("container_name")),
+        (NORTH_VOLUME, &of_north("entrypoint: [sleep, infinity]"), Some("command")),
+        (NORTH_VOLUME, &of_north("command: /etc/kafka/docker/run"), None),
+        (
+            NORTH_VOLUME,
+            &of_north("command: /etc/kafka/docker/run\n    profiles: [x]"),
+            Some("controller.quorum.voters"),
+        ),
+    ] {
+        assert_eq!(gap_ids(&one("c.yaml", &COMPOSE.replace(old, new))).first().copied(), id, "{new}");
+    }
+
+    let default_heap = COMPOSE.replace("KAFKA_HEAP_OPTS", "#").replace(NORTH_VOLUME, &of_north("mem_limit: 256m"));
+    assert_eq!(gap_ids(&one("c.yaml", &default_heap)), ["mem_limit"]);
+}
+
+#[test]
+fn place_of_data_has_its_drive_and_its_subpath() {
+    let ids = |volume: &dyn Fn(&str) -> String| {
+        let mut text = COMPOSE.to_owned();
+        for node in ["north", "east", "west"] {
+            text = text.replace(&format!("\"{node}:/var/lib/kafka/data\""), &volume(node));
+        }
+        gap_ids(&one("c.yaml", &text)).join(" ")
+    };
+    assert_eq!(ids(&|_| "'C:/kafka:/var/lib/kafka/data'".into()), "volumes");
+    assert_eq!(ids(&|node| format!("'C:\\{node}:/var/lib/kafka/data'")), "");
+    assert_eq!(
+        ids(&|node| format!("{{ source: north, target: /var/lib/kafka/data, volume: {{ subpath: {node} }} }}")),
+        ""
+    );
+}
+
+#[test]
+fn line_of_env_file_that_compose_refuses_is_open_question() {
+    for (text, ids) in [("export  REPLICAS=3", ""), ("set REPLICAS=1", "env-file"), ("$env:REPLICAS=1", "env-file")] {
+        assert_eq!(gap_ids(&with_neighbours("c.yaml", COMPOSE, &[(".env", text)])).join(" "), ids, "{text}");
+    }
+}
+
+#[test]
+fn variable_that_overrides_client_of_spring_is_open_question() {
+    for (name, is_asked) in [("SPRING_KAFKA_PRODUCER_ACKS", true), ("SPRING_KAFKA_BOOTSTRAP_SERVERS", false)] {
+        let text = COMPOSE.replace("  viewer:", &format!("  shop: {{ build: ., environment: [{name}=1] }}\n  viewer:"));
+        assert_eq!(gap_ids(&one("c.yaml", &text)), Vec::from_iter(is_asked.then_some(name)));
+    }
+}

@@ -17,6 +17,8 @@ use std::{
 };
 
 const IMPORT: &str = "spring.config.import";
+/// The root of the class path, from the directory of the build file.
+pub(super) const RESOURCES: &str = "src/main/resources";
 /// In ascending precedence.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "properties"];
 /// Gives the format of a file with another extension, as in `optional:file:.env[.properties]`.
@@ -154,7 +156,10 @@ impl<'a> Resources<'a> {
                 written.iter().filter_map(|location| self.resolve(location, &tree.path)).collect()
             }
             (None, Some(name)) => vec![Location::File { path: self.root.join(name), lacks_directory: false }],
-            (None, None) => vec![Location::Directories(vec![self.root.clone(), self.root.join("config")])],
+            (None, None) => {
+                let with_config = |base: &Path| Location::Directories(vec![base.into(), base.join("config")]);
+                [&*self.root].into_iter().chain(self.module()).map(with_config).collect()
+            }
         }
     }
 
@@ -180,7 +185,7 @@ impl<'a> Resources<'a> {
 
     /// Returns the directory of the build file, which Maven, Gradle and the IDEs make the application's working directory.
     fn module(&self) -> Option<&Path> {
-        self.root.ancestors().nth(3).filter(|_| self.root.ends_with("src/main/resources"))
+        self.root.ancestors().nth(3).filter(|_| self.root.ends_with(RESOURCES))
     }
 
     /// Returns whether the module has the file at a relative path. Any other path with `file:` is looked for among the

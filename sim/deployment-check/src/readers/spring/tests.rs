@@ -67,3 +67,24 @@ fn import_with_unknown_name_is_open_question() {
         assert_eq!(gap_ids(&one("application.properties", &text)).join(" "), ids, "{location}");
     }
 }
+
+#[test]
+fn file_beside_build_file_overrides_packaged_one() {
+    let packaged = ("shop/src/main/resources/application.yml", "spring.kafka.producer.acks: ${app.acks:all}");
+    for path in ["shop/application.yml", "shop/config/application.yml"] {
+        for text in ["app.acks: 0", "spring.kafka.producer.acks: 0"] {
+            assert_eq!(value(&[packaged, (path, text)], "acks").unwrap(), "0", "{path}: {text}");
+        }
+    }
+}
+
+#[test]
+fn file_that_spring_boot_cannot_load_is_open_question() {
+    let twice = "spring:\n  kafka.producer.acks: 0\nspring:\n  main.banner-mode: off";
+    let without_mark: String = "spring.kafka.producer.acks: 0".chars().flat_map(|symbol| [symbol, '\0']).collect();
+    for text in [twice, &without_mark] {
+        let files = [("compose.yaml", COMPOSE), ("application.yml", text)];
+        let reading = try_read(&files, FileRole::Found, &files, &ReadOptions::default()).unwrap();
+        assert_eq!(gap_ids(&reading.deployment), ["unread-file"], "{text:?}");
+    }
+}
