@@ -26,10 +26,17 @@ pub(super) fn listener_name(address: &str) -> &str {
     address.split(':').next().unwrap_or_default().trim()
 }
 
-/// Returns a gap for each address that does not lead to its node. A single node needs to reach no other.
+/// Returns a gap for each address that does not lead to its node. A single node needs to reach no other,
+/// unless its voters name another service.
 pub(super) fn gaps(nodes: &[&KafkaService<'_>], project: &Project<'_>) -> Vec<Gap> {
     let mut gaps = Vec::new();
-    if nodes.len() < 2 {
+    if let [only] = nodes
+        && !only
+            .node
+            .list(VOTERS)
+            .into_iter()
+            .any(|voter| project.service_at(split(voter).0).is_some_and(|service| service.name != only.service.name))
+    {
         return gaps;
     }
     for caller in nodes {

@@ -182,6 +182,12 @@ fn node_that_cannot_start_or_join_is_open_question() {
         assert_eq!(gap_ids(&one("c.yaml", &COMPOSE.replace(old, new))).first().copied(), id, "{new}");
     }
 
+    let mut alone = COMPOSE.to_owned();
+    for node in ["east", "west"] {
+        alone = alone.replace(&format!("\n  {node}:\n"), &format!("\n  {node}:\n    profiles: [x]\n"));
+    }
+    assert!(gap_ids(&one("c.yaml", &alone)).contains(&"controller.quorum.voters"));
+
     let default_heap = COMPOSE.replace("KAFKA_HEAP_OPTS", "#").replace(NORTH_VOLUME, &of_north("mem_limit: 256m"));
     assert_eq!(gap_ids(&one("c.yaml", &default_heap)), ["mem_limit"]);
 }
