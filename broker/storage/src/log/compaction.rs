@@ -254,6 +254,7 @@ impl Log {
             self.rename_deleted(base, at == range.start || newest == Some(base), &mut deleted)?;
         }
         self.rename_all(&segment, SWAP_SUFFIX, "")?;
+        runtime::sometimes!(range.len() > 1, "compaction merged several segments");
         self.segments.splice(range, [segment]);
         self.durability.dir_changed();
         self.assert_invariants();

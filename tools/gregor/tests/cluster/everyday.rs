@@ -143,6 +143,8 @@ fn slow_link_takes_a_follower_out_of_the_isr_and_logs_tell_it() {
     cluster("heal", "in sync");
     assert_eq!(slow_links(), json!([]));
 
+    // A controlled shutdown changes every partition before the node exits.
+    cluster("stop 3", "");
     let folded = cluster("logs --from-time 1h --grep __consumer_offsets", "more partitions)");
     let whole = cluster("logs --from-time 1h --grep __consumer_offsets --verbose", "");
     assert!(folded.lines().count() < whole.lines().count() && whole.lines().all(|line| line.contains("__consumer")));

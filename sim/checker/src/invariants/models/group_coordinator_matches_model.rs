@@ -49,7 +49,7 @@ use collections::{SortedMap, SortedSet};
 use consumer::KnownTopics;
 use group::{Group, Protocol};
 use groups::{
-    ids::GroupId,
+    ids::{GroupId, MemberId},
     record::{Record, ShareRecord},
 };
 use metadata::{config::broker_keys, image::Image};
@@ -213,9 +213,14 @@ fn describe_group(group: &Group, classic: &ClassicGroup) -> String {
         Protocol::Classic if !group.has_records() && !classic.is_in_use() => "absent from the log".to_owned(),
         Protocol::Classic => classic.to_string(),
         Protocol::Consumer => group.consumer.to_string(),
-        Protocol::Share => format!("a share group with {:?}", group.share.assignments),
-        Protocol::Streams => format!("a streams group with {:?}", group.streams.assignments),
+        Protocol::Share => format!("a share group with {}", member_list(group.share.members.iter())),
+        Protocol::Streams => format!("a streams group with {}", member_list(group.streams.members.keys())),
     }
+}
+
+fn member_list<'a>(members: impl Iterator<Item = &'a MemberId>) -> String {
+    let ids: Vec<&str> = members.map(|member| &**member).collect();
+    if ids.is_empty() { "no member".to_owned() } else { ids.join(", ") }
 }
 
 impl Poll {

@@ -195,8 +195,10 @@ struct VoterModel {
     open: SortedMap<RequestId, OpenChange>,
     /// The controllers that have asked to become voters, and when they first did.
     joining: SortedMap<(BrokerId, DirectoryId), SimTime>,
-    /// When the voters last changed.
+    /// When the voters last changed, or a node started.
     changed_at: SimTime,
+    /// Whether the cluster has since been undisturbed for so long that each voter knows that it is one.
+    are_votes_noticed: bool,
     /// The voters that were removed after they had noticed their vote, and have not restarted since.
     removed: SortedSet<BrokerId>,
 }
@@ -215,7 +217,7 @@ impl VoterModel {
         if before.voters == after.voters {
             return Ok(());
         }
-        if ledger.undisturbed(self.changed_at).everywhere().exceeds(NOTICE_TIME_MAX).is_some() {
+        if std::mem::take(&mut self.are_votes_noticed) {
             let has_left = |id: &BrokerId| !after.voters.contains_key(id);
             let is_replaced = self.joins(before, after).next().is_some();
             self.removed.extend(before.voters.keys().copied().filter(|id| has_left(id) && !is_replaced));
@@ -375,6 +377,12 @@ impl ReferenceModel for VoterModel {
     ) -> Verdict {
         if let AnyEvent::Simulator(ClusterEvent::Started { broker }) = observed.event {
             self.removed.remove(&BrokerId(*broker));
+            self.changed_at = ledger.now;
+            self.are_votes_noticed = false;
+        }
+        if !self.are_votes_noticed && ledger.raft.members_at(u64::MAX).is_some() {
+            let undisturbed = ledger.undisturbed(self.changed_at).everywhere();
+            self.are_votes_noticed = undisturbed.exceeds(NOTICE_TIME_MAX).is_some();
         }
         let AnyEvent::Controller(event) = observed.event else { return Ok(()) };
         let node = observed.broker;
