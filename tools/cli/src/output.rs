@@ -92,6 +92,8 @@ pub fn hide_panics_at_shutdown() {
 /// The exit code of a [`stdout_error`] after the reader closed the pipe, which a shell also reports for `SIGPIPE`. The
 /// command exits without a message.
 pub const BROKEN_PIPE: u8 = 141;
+/// The exit code after a signal: 128 plus the number of `SIGINT`.
+pub const INTERRUPTED: u8 = 130;
 
 /// Converts an error from writing to standard output. A broken pipe gets the code [`BROKEN_PIPE`] and no message.
 pub fn stdout_error(error: std::io::Error) -> CliError {

@@ -150,7 +150,12 @@ pub fn parse_plan(text: &str, group: &str) -> Result<SortedMap<PartitionName, Of
 
     let mut plan = SortedMap::new();
     for (number, line, cells) in rows {
-        let invalid = || format!("line {number}: expected TOPIC,PARTITION,OFFSET but found '{line}'");
+        let cure = match cells.len() {
+            _ if cells.iter().any(|cell| is_number(cell)) => "",
+            1 => ": remove the title",
+            _ => ": put these columns in this order, and remove all others but the group's before them",
+        };
+        let invalid = || format!("line {number}: expected TOPIC,PARTITION,OFFSET but found '{line}'{cure}");
         let [named @ .., topic, partition, offset] = cells.as_slice() else { return Err(invalid()) };
         let names = [topic, partition, offset].map(|cell| cell.to_lowercase());
         if names[0].starts_with("topic") && names[1].starts_with("partition") && names[2].contains("offset") {
@@ -427,6 +432,10 @@ mod tests {
         {
             let error = parse_plan(&format!("orders,0,15\n{second}"), "billing").unwrap_err();
             assert!(error.starts_with("line 2: "), "{error}");
+        }
+        for (first, cure) in [("Offsets of billing", "the title"), ("topic,partition,offset,lag", "all others")] {
+            let error = parse_plan(&format!("{first}\norders,0,15"), "billing").unwrap_err();
+            assert!(error.contains(&format!("remove {cure}")), "{error}");
         }
     }
 }

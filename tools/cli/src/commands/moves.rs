@@ -7,7 +7,7 @@ pub use min_isr::TemporaryMinIsr;
 
 use crate::{
     logging::announce,
-    output::{self, CliError, OutputFormat},
+    output::{self, CliError, INTERRUPTED, OutputFormat},
     session::{Dependency, Session},
 };
 use administration::{
@@ -20,8 +20,6 @@ use report::PlacementReport;
 use runtime::task;
 use std::num::NonZeroUsize;
 
-/// The exit code after a signal: 128 plus the number of `SIGINT`.
-const INTERRUPTED: u8 = 130;
 /// An unthrottled copy of this size takes one fetch, so it interrupts writes no longer than a leader election does.
 const BRIEF_COPY_BYTES: u64 = 1 << 20;
 

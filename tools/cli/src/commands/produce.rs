@@ -7,7 +7,7 @@ use super::{BootstrapArgs, Intent};
 use crate::{
     deliveries::DeliveryReporter,
     logging::announce,
-    output::CliError,
+    output::{CliError, INTERRUPTED},
     properties,
     registry_options::RegistryOption,
     session::{Access, Activity, Dependency, PendingWork, Session},
@@ -23,8 +23,8 @@ use client::{
 };
 use collections::SortedMap;
 use input::{InputFormat, InputRecords, LineFormat};
-use protocol::{compression::Compression, ids::PartitionIndex};
-use runtime::task::block_on_real;
+use protocol::{compression::Compression, ids::PartitionIndex, wording::counted};
+use runtime::task::{TerminationSignals, block_on_real};
 use std::{
     path::PathBuf,
     process::ExitCode,
@@ -113,6 +113,19 @@ struct DeliveryState {
     has_failed: Arc<AtomicBool>,
     /// The number of records that have been delivered.
     delivered: Arc<AtomicU64>,
+    /// The number of records that the producer has taken, without a transaction.
+    sent: AtomicU64,
+}
+
+impl DeliveryState {
+    fn interruption(&self) -> CliError {
+        let delivered = self.delivered.load(Ordering::Relaxed);
+        let mut message = format!("interrupted after delivering {}", counted(delivered, "record"));
+        if let unconfirmed @ 1.. = self.sent.load(Ordering::Relaxed).saturating_sub(delivered) {
+            message += &format!("; {unconfirmed} more may still be written");
+        }
+        CliError { message, code: INTERRUPTED }
+    }
 }
 
 /// Says what has become of the `sent` records up to `last_line`, for a command that fails although some are delivered.
@@ -171,7 +184,12 @@ impl ProduceArgs {
                     .watch_stream(&dependency, &state.activity, transactional::produce(&self, input, &producer, &state))
                     .await
             } else {
-                session.watch_stream(&dependency, &state.activity, self.produce(input, &producer, &state)).await
+                let signals = TerminationSignals::install()?;
+                let producing = self.produce(input, &producer, &state);
+                runtime::select! {
+                    result = session.watch_stream(&dependency, &state.activity, producing) => result,
+                    () = signals.received() => Err(state.interruption()),
+                }
             };
             // The records of an abandoned producer fail when it is dropped, which needs no report.
             let has_failed = state.has_failed.swap(true, Ordering::Relaxed);
@@ -200,7 +218,6 @@ impl ProduceArgs {
         state: &DeliveryState,
     ) -> Result<(), CliError> {
         let deliveries = self.report_deliveries(state);
-        let mut sent: u64 = 0;
         let mut last_line: u64 = 0;
         let sending = async {
             while let Some(entry) = input.next().await.filter(|_| !state.has_failed.load(Ordering::Relaxed)) {
@@ -212,8 +229,8 @@ impl ProduceArgs {
                     let cure = if is_too_large { ": raise --max-request-size" } else { "" };
                     CliError::new(format!("line {number}: {error}{cure}"))
                 })?;
+                state.sent.fetch_add(1, Ordering::Relaxed);
                 deliveries.push((number, pending), delivery).await;
-                sent += 1;
                 last_line = number;
             }
             Ok::<_, CliError>(())
@@ -222,6 +239,7 @@ impl ProduceArgs {
         let result = sending.await;
         deliveries.finish().await?;
 
+        let sent = state.sent.load(Ordering::Relaxed);
         let delivered = state.delivered.load(Ordering::Relaxed);
         if delivered == 0 || (result.is_ok() && delivered == sent) {
             return result;

@@ -10,7 +10,7 @@ mod transactions;
 
 use super::{BootstrapArgs, Intent};
 use crate::{
-    output::{CliError, OutputFormat, comma_list, print_json},
+    output::{CliError, INTERRUPTED, OutputFormat, comma_list, print_json},
     session::{Dependency, Session},
 };
 use administration::shell;
@@ -43,8 +43,6 @@ const TICK: Duration = Duration::from_millis(5);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The time for restoring the nodes and deleting the topics.
 const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The exit code after a signal: 128 plus the number of `SIGINT`.
-const INTERRUPTED: u8 = 130;
 
 /// Produce numbered records, read them back, and check for loss, duplication and reordering
 #[derive(clap::Args)]

@@ -6,8 +6,9 @@ use super::{
     process::{Process, lines_of},
     security::{assert_fails_with, ok, wait_for},
 };
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use std::process::Stdio;
+use std::{io::Write, process::Stdio};
 
 /// Starts a cluster that the commands of a script find too.
 fn start(name: &str, count: u16, options: &[&str]) -> TestCluster {
@@ -89,6 +90,16 @@ fn produce_says_which_lines_are_delivered_when_it_fails() {
     let account = "partly done: all records up to line 2 are delivered, and no later one";
     assert_fails_with(&nodes, r"printf 'a:1\nb:2\nc\nd:4\n' | gregor produce orders -K :", account);
     assert_fails_with(&nodes, r"printf 'a\n%02000000d\n' 0 | gregor produce orders", "line 2: refused");
+
+    let mut command = nodes.gregor(&["produce", "orders", "--verbose"]);
+    let mut producer =
+        Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
+    producer.0.stdin.as_mut().unwrap().write_all(b"a\nb\n").unwrap();
+    assert_eq!(lines_of(producer.0.stdout.take().unwrap()).take(2).count(), 2);
+    kill_process(Pid::from_child(&producer.0), Signal::INT).unwrap();
+    let last = lines_of(producer.0.stderr.take().unwrap()).last().unwrap();
+    assert!(last.ends_with("interrupted after delivering 2 records"), "{last}");
+    assert_eq!(producer.0.wait().unwrap().code(), Some(130));
 }
 
 #[test]
