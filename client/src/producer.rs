@@ -410,7 +410,8 @@ impl Drop for FlushGuard<'_> {
 }
 
 impl ProducerRecord {
-    fn bytes_max(&self) -> usize {
+    /// Returns the most bytes that the record takes up in a request, which [`ProducerOptions::request_bytes`] limits.
+    pub fn bytes_max(&self) -> usize {
         BatchBuilder::record_bytes_max(self.key.as_deref(), self.value.as_deref(), &self.headers)
     }
 

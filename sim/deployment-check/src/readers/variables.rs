@@ -144,7 +144,9 @@ pub(super) fn assignments(path: &str, text: &str, outer: Lookup<'_>) -> Settings
 pub(super) fn read_env_file(file: &InputFile, outer: Lookup<'_>, variables: &mut Settings) -> Option<Gap> {
     let mut lines = (1..).zip(file.text.lines());
     while let Some((number, line)) = lines.next() {
-        let line = line.trim().trim_start_matches("export ").trim_start();
+        let line = line.trim();
+        let line =
+            line.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t'])).map_or(line, str::trim_start);
         if line.is_empty() || line.starts_with('#') {
             continue;
         }

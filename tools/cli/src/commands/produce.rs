@@ -17,7 +17,7 @@ use administration::{
     schema_registry::{RecordPart, SchemaChoice, SchemaEncoder},
 };
 use client::{
-    ClientError, ErrorCode, RecordHeader,
+    ErrorCode, RecordHeader,
     cluster::{Cluster, ClusterOptions},
     producer::{Acks, Producer, ProducerOptions},
 };
@@ -73,9 +73,10 @@ pub struct ProduceArgs {
     /// Compress the batches with gzip, snappy, lz4 or zstd
     #[arg(long, short = 'z', value_name = "CODEC", default_value = "none", value_parser = compression)]
     compression: Compression,
-    /// Size of the largest request, and so of the largest record. The topic's max.message.bytes applies too
-    #[arg(long, value_name = "BYTES", default_value_t = 1 << 20, value_parser = clap::value_parser!(u32).range(1..=1 << 30))]
-    max_request_size: u32,
+    /// Size of the largest request, and so of the largest record before compression. The topic's max.message.bytes
+    /// applies too
+    #[arg(long, value_name = "BYTES", default_value = "1048576", value_parser = request_size)]
+    max_request_size: usize,
     /// Print the partition and offset of each line once it is acknowledged
     #[arg(long, short)]
     verbose: bool,
@@ -94,6 +95,17 @@ pub struct ProduceArgs {
 
 fn schema(name: &str) -> Result<SchemaChoice, String> {
     SchemaChoice::parse(name, |path| properties::read_text(path.as_ref()).map_err(|error| error.message))
+}
+
+/// Names the line or the file of the record with this number, which counts from 1.
+fn source(files: &[PathBuf], number: u64) -> String {
+    let file = number.checked_sub(1).and_then(|index| files.get(index as usize));
+    file.map_or_else(|| format!("line {number}"), |file| file.display().to_string())
+}
+
+fn request_size(text: &str) -> Result<usize, &'static str> {
+    let bytes = administration::text::parse_bytes(text).filter(|bytes| (1..=1 << 30).contains(bytes));
+    bytes.map(|bytes| bytes as usize).ok_or("write a size such as 5MB, of at most 1GiB")
 }
 
 fn compression(name: &str) -> Result<Compression, &'static str> {
@@ -128,12 +140,12 @@ impl DeliveryState {
     }
 }
 
-/// Says what has become of the `sent` records up to `last_line`, for a command that fails although some are delivered.
-fn partial_delivery(sent: u64, delivered: u64, last_line: u64) -> ChangeFailure {
+/// Says what has become of the `sent` records up to `last`, for a command that fails although some are delivered.
+fn partial_delivery(sent: u64, delivered: u64, last: &str) -> ChangeFailure {
     ChangeFailure::partly_done(match sent - delivered {
-        0 => format!("all records up to line {last_line} are delivered, and no later one"),
+        0 => format!("all records up to {last} are delivered, and no later one"),
         _ => format!(
-            "{delivered} of the {sent} records up to line {last_line} are delivered, and no later one: --verbose lists \
+            "{delivered} of the {sent} records up to {last} are delivered, and no later one: --verbose lists \
              such lines, and --transactional-id writes all or none"
         ),
     })
@@ -155,7 +167,7 @@ impl ProduceArgs {
             session.watch(Dependency::Read(self.topic.clone(), partition), self.check_topic(&session)).await?;
             let encoders = self.load_schemas(&session).await?;
             let defaults = ProducerOptions::default();
-            let request_bytes = self.max_request_size as usize;
+            let request_bytes = self.max_request_size;
             let options = ProducerOptions {
                 acks,
                 compression: self.compression,
@@ -224,11 +236,7 @@ impl ProduceArgs {
                 let (number, record) = entry?;
                 let pending = state.activity.begin();
                 let enqueued = producer.enqueue(&self.topic, self.partition.map(PartitionIndex), record).await;
-                let delivery = enqueued.map_err(|error| {
-                    let is_too_large = matches!(error.cause, ClientError::RecordTooLarge { .. });
-                    let cure = if is_too_large { ": raise --max-request-size" } else { "" };
-                    CliError::new(format!("line {number}: {error}{cure}"))
-                })?;
+                let delivery = enqueued.map_err(|error| CliError::new(format!("{}: {error}", self.source(number))))?;
                 state.sent.fetch_add(1, Ordering::Relaxed);
                 deliveries.push((number, pending), delivery).await;
                 last_line = number;
@@ -244,7 +252,7 @@ impl ProduceArgs {
         if delivered == 0 || (result.is_ok() && delivered == sent) {
             return result;
         }
-        let account = partial_delivery(sent, delivered, last_line);
+        let account = partial_delivery(sent, delivered, &self.source(last_line));
         Err(CliError::new(match result {
             Ok(()) => account.to_string(),
             Err(error) => format!("{error}; {account}"),
@@ -291,18 +299,23 @@ impl ProduceArgs {
         }
     }
 
+    fn source(&self, number: u64) -> String {
+        source(&self.files, number)
+    }
+
     /// Prints the first delivery error, and with `--verbose` each offset.
     fn report_deliveries(&self, state: &DeliveryState) -> DeliveryReporter<(u64, PendingWork)> {
         let topic = self.topic.clone();
         let verbose = self.verbose;
         let has_failed = state.has_failed.clone();
         let delivered = state.delivered.clone();
+        let files = self.files.clone();
         DeliveryReporter::start(move |(line, _), result| match result {
             Ok(metadata) => {
                 delivered.fetch_add(1, Ordering::Relaxed);
                 if verbose {
                     let offset = metadata.offset.map_or_else(|| "?".into(), |offset| offset.to_string());
-                    println!("line {line}: {topic}/{}@{offset}", metadata.partition);
+                    println!("{}: {topic}/{}@{offset}", source(&files, line), metadata.partition);
                 }
             }
             Err(error) if !has_failed.swap(true, Ordering::Relaxed) => {
@@ -310,9 +323,10 @@ impl ProduceArgs {
                     Some(ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp) => {
                         "; a broker refuses a whole batch, so the invalid record may be in a later line"
                     }
+                    Some(ErrorCode::MessageTooLarge) => "; raise the topic's max.message.bytes",
                     _ => "",
                 };
-                announce(tracing::Level::ERROR, &format!("line {line}: {}{hint}", CliError::from(error)));
+                announce(tracing::Level::ERROR, &format!("{}: {}{hint}", source(&files, line), CliError::from(error)));
             }
             Err(_) => {}
         })

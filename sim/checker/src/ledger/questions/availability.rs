@@ -94,6 +94,8 @@ impl<'a> Availability<'a> {
         // A follower whose log is read-only holds back the high watermark, until it is repaired or leaves the ISR.
         let appends_since = |id: &BrokerId| match ledger.nodes.replica(*id, tp) {
             Some(replica) if !replica.damaged.is_empty() => SimTime::NEVER,
+            // So does one that has restarted, until the session of its former process ends and lets it register.
+            _ if !ledger.replication().is_current(*id) => SimTime::NEVER,
             _ => ledger.health.repaired_at.get(&(*id, tp)).copied().unwrap_or(SimTime::START),
         };
         let since = isr.iter().map(appends_since).fold(self.writable_since(tp), SimTime::max);

@@ -151,9 +151,12 @@ fn memory_gap(kafka: &KafkaService<'_>) -> Option<Gap> {
     let limit = service.definition.setting_at("mem_limit");
     let limit = limit.or(service.definition.setting_at("deploy.resources.limits.memory"))?;
     let has_jvm = kafka.image().is_some() && !service.image.as_ref()?.value.contains("kafka-native");
-    let stated = service.variables().remove("KAFKA_HEAP_OPTS").map(|options| options.value);
-    let options = stated.or(has_jvm.then(|| DEFAULT_HEAP_OPTIONS.into()))?;
-    let heap = options.split(' ').find_map(|option| option.strip_prefix("-Xmx"))?;
+    let variables = service.variables();
+    let options = |name: &str| variables.get(name).map(|options| options.value.as_str());
+    let of_heap = options("KAFKA_HEAP_OPTS").or(has_jvm.then_some(DEFAULT_HEAP_OPTIONS));
+    // In this order they reach the JVM, which takes the last one.
+    let all = [of_heap, options("KAFKA_JVM_PERFORMANCE_OPTS"), options("KAFKA_OPTS")].into_iter().flatten();
+    let heap = all.flat_map(str::split_whitespace).rev().find_map(|option| option.strip_prefix("-Xmx"))?;
     let cause = format!("the heap of {heap} does not fit into the limit of {}", limit.value);
     (binary_size(heap)? > binary_size(&limit.value)?)
         .then(|| gap("mem_limit", &limit.value, limit.origin.clone(), cause, "raise the limit, or lower -Xmx"))

@@ -7,9 +7,26 @@ use crate::{
 };
 use scenario::image_variables;
 
-/// The words in those of Spring's keys that are addresses, names, formats or logins, without their punctuation.
-const SPRING_HARMLESS: [&str; 11] =
-    ["bootstrap", "clientid", "groupid", "jaas", "json", "sasl", "schema", "security", "serializer", "ssl", "topic"];
+/// The words in those of Spring's keys that are addresses, names, formats, logins or monitoring, without their punctuation.
+const SPRING_HARMLESS: [&str; 17] = [
+    "admin",
+    "applicationid",
+    "auth",
+    "avro",
+    "bootstrap",
+    "clientid",
+    "groupid",
+    "host",
+    "jaas",
+    "json",
+    "observation",
+    "sasl",
+    "schema",
+    "security",
+    "serializer",
+    "ssl",
+    "topic",
+];
 
 /// Returns all that a service states about a node. Its properties are those with which it starts.
 pub(super) fn node(kafka: &KafkaService<'_>, context: &Context<'_>) -> Declaration {
@@ -76,10 +93,13 @@ pub(super) fn others(project: &Project<'_>, nodes: &[KafkaService<'_>], context:
 /// application a service runs is unknown.
 pub(super) fn spring_overrides(project: &Project<'_>) -> Vec<Gap> {
     let mut gaps = Vec::new();
-    for service in project.services.values().filter(|service| !unread::only_observes(&service.name)) {
+    let profiles = project.active_profiles();
+    let may_write = |service: &&Service| service.is_active(&profiles) && !unread::only_observes(&service.name);
+    for service in project.services.values().filter(may_write) {
         for (name, variable) in service.variables() {
             let letters = keys::letters(&name);
             let is_override = match letters.strip_prefix("springkafka") {
+                Some("consumerautooffsetreset") => !variable.value.eq_ignore_ascii_case("earliest"),
                 Some(key) => !SPRING_HARMLESS.iter().any(|word| key.contains(word)),
                 None => letters == "springapplicationjson" && unread::is_about_kafka(&variable.value),
             };

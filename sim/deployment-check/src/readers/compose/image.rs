@@ -6,14 +6,18 @@ use crate::readers::{
 };
 use scenario::image_variables;
 
-/// The properties that Bitnami's image also takes from a variable without `CFG_`, as far as they are not addresses
+/// The properties that Bitnami's image also takes from a variable without `CFG_`
 /// (`kafka_create_alias_environment_variables`). `min.insync.replicas` is not among them.
 const BITNAMI_ALIASES: &[&str] = &[
+    "advertised.listeners",
     "auto.create.topics.enable",
     "broker.id",
     "controller.quorum.voters",
     "default.replication.factor",
     "delete.topic.enable",
+    "inter.broker.listener.name",
+    "listener.security.protocol.map",
+    "listeners",
     "log.flush.interval.messages",
     "log.flush.interval.ms",
     "log.retention.bytes",

@@ -51,6 +51,14 @@ pub(super) fn gaps(nodes: &[&KafkaService<'_>], project: &Project<'_>) -> Vec<Ga
         for listed in caller.node.list(key) {
             // ZooKeeper's last address may end in the cluster's path.
             let address = listed.split_once('/').filter(|_| key == ZOOKEEPER).map_or(listed, |(server, _)| server);
+            let is_own_port =
+                |listener: &&str| split(listener).1 == split(address).1 && caller.is_controller_listener(listener);
+            if is_loopback(split(address).0)
+                && caller.node.list("listeners").iter().any(is_own_port)
+                && caller.node.list(key).len() > 1
+            {
+                continue;
+            }
             let problem = problem_without_id(address, caller.service, project);
             gaps.extend(problem.map(|problem| gap(key, address, &caller.node.config[key], &problem)));
         }

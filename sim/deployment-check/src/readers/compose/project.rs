@@ -134,7 +134,9 @@ impl<'a> Project<'a> {
             let unnumbered = host.strip_suffix(|last: char| last.is_ascii_digit()).unwrap_or_default();
             ['-', '_'].iter().any(|dash| unnumbered.ends_with(&format!("{dash}{}{dash}", service.name)))
         };
-        let named = self.services.values().find(|service| service.hosts().contains(&host));
+        let profiles = self.active_profiles();
+        let named = self.services.values().filter(|service| service.hosts().contains(&host));
+        let named = named.min_by_key(|service| !service.is_active(&profiles));
         named.or_else(|| self.services.values().find(|service| is_linked(service) || is_container(service)))
     }
 

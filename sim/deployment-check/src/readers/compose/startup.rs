@@ -5,7 +5,9 @@
 use super::{
     accounting::gap,
     broker::{KafkaService, starts_kafka},
+    image::Image,
     network::{ADVERTISED, listener_name, split},
+    service::words,
 };
 use crate::{
     model::Gap,
@@ -33,9 +35,17 @@ pub(super) fn gaps(nodes: &[&KafkaService<'_>], context: &Context<'_>) -> Vec<Ga
 
 /// An unknown image and a missing script each have a gap of their own.
 fn other_command(kafka: &KafkaService<'_>, context: &Context<'_>) -> Option<Gap> {
-    let command = kafka.service.command().filter(|_| kafka.image().is_some())?;
-    let scripts = kafka.service.scripts(context);
+    let service = kafka.service;
+    let command = service.command().filter(|_| kafka.image().is_some())?;
+    let scripts = service.scripts(context);
     if scripts.iter().any(|script| script.as_ref().map_or(true, |script| starts_kafka(&script.value))) {
+        return None;
+    }
+    // The command may reach a script under any name, or through another script.
+    let has_mounted_start =
+        service.mounts.keys().filter_map(|target| service.peek(target, context)).any(|file| starts_kafka(&file.text));
+    let is_of_bitnami = kafka.image() == Some(Image::Bitnami) && words(&command.value).any(|word| word == "/run.sh");
+    if has_mounted_start || is_of_bitnami {
         return None;
     }
     let cause = format!("the command of {} is not known to start Kafka", kafka.node.name);

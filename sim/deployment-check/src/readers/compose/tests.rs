@@ -223,3 +223,19 @@ fn variable_that_overrides_client_of_spring_is_open_question() {
         assert_eq!(gap_ids(&one("c.yaml", &text)), Vec::from_iter(is_asked.then_some(name)));
     }
 }
+
+#[test]
+fn unusual_nodes_that_start_raise_no_question() {
+    let of_north = |lines: &str| format!("{NORTH_VOLUME}\n    {lines}");
+    let mounting = NORTH_VOLUME.replace(']', ", ./start:/start]\n    command: /start");
+    let small_heap = COMPOSE.replace("KAFKA_HEAP_OPTS: -Xmx2g", "KAFKA_OPTS: -Xmx256m");
+    let reader = "  shop: { build: ., environment: [SPRING_KAFKA_CONSUMER_AUTO_OFFSET_RESET=earliest] }\n  viewer:";
+    for text in [
+        COMPOSE.replace(NORTH_VOLUME, &mounting),
+        small_heap.replace(NORTH_VOLUME, &of_north("mem_limit: 768m")),
+        COMPOSE.replace("  viewer:", reader),
+        COMPOSE.replace("  viewer:", "  earlier: { image: other, profiles: [x], container_name: east }\n  viewer:"),
+    ] {
+        assert_eq!(with_neighbours("c.yaml", &text, &[("start", "exec /etc/kafka/docker/run")]).gaps, [], "{text}");
+    }
+}

@@ -57,7 +57,9 @@ impl Document {
 
     /// Returns the items of a list, of which some may have a placeholder without a value.
     pub fn items(&self, key: &str, context: &Context<'_>) -> Vec<String> {
-        let text = variables::expand(self.get(key).unwrap_or_default(), Syntax::Spring, &|name| context.variable(name));
+        let lookup =
+            |name: &str| context.variable(name).or_else(|| self.get(name).filter(|_| name != key).map(String::from));
+        let text = variables::expand(self.get(key).unwrap_or_default(), Syntax::Spring, &lookup);
         split_list(&text).map(String::from).collect()
     }
 

@@ -247,7 +247,8 @@ impl<'a> Resources<'a> {
         for location in document.items(IMPORT, self.context) {
             let Some(name) = variables::unresolved(&location) else { continue };
             let scheme = location.trim_start_matches("optional:").split_once(':').map(|(scheme, _)| scheme);
-            if matches!(scheme, None | Some("classpath")) {
+            // A location that starts with a variable is outside the application.
+            if matches!(scheme, None | Some("classpath")) && !location.starts_with("optional:${") {
                 gaps.push(Gap {
                     id: IMPORT.into(),
                     value: name.into(),

@@ -62,7 +62,12 @@ fn import_is_found_in_directory_of_module_and_with_hint() {
 
 #[test]
 fn import_with_unknown_name_is_open_question() {
-    for (location, ids) in [("classpath:kafka-${stage}.yml", "spring.config.import"), ("configserver:${url}", "")] {
+    for (location, ids) in [
+        ("classpath:kafka-${stage}.yml", "spring.config.import"),
+        ("configserver:${url}", ""),
+        ("optional:${user.home}/shop.yml", ""),
+        ("optional:classpath:${spring.kafka.producer.acks}.yml", ""),
+    ] {
         let text = format!("spring.config.import={location}\nspring.kafka.producer.acks=all");
         assert_eq!(gap_ids(&one("application.properties", &text)).join(" "), ids, "{location}");
     }

@@ -98,13 +98,25 @@ fn excerpt(line: &[u8]) -> String {
 /// A record with the number of its line, or the error that ends the input.
 type Entry = Result<(u64, ProducerRecord), CliError>;
 
+/// Refuses a record here, because the producer would fail the other records of its transaction with the same error.
+fn within(record: ProducerRecord, request_bytes: usize) -> Result<ProducerRecord, String> {
+    match record.bytes_max() {
+        bytes if bytes > request_bytes => Err(too_large(bytes as u64)),
+        _ => Ok(record),
+    }
+}
+
+fn too_large(bytes: u64) -> String {
+    format!("refused: its record takes up to {bytes} bytes: raise --max-request-size")
+}
+
 /// Refuses a file that cannot become a record, before any other is written.
 #[allow(clippy::disallowed_methods, reason = "a file of the user's")]
-fn check_file(path: &Path, request_bytes: usize) -> Result<(), String> {
+fn check_file(path: &Path, overhead: usize, request_bytes: usize) -> Result<(), String> {
     let metadata = std::fs::metadata(path).map_err(|error| error.to_string())?;
-    match metadata.len() {
+    match metadata.len() + overhead as u64 {
         _ if !metadata.is_file() => Err("this is not a regular file".into()),
-        bytes if bytes > request_bytes as u64 => Err(format!("it has {bytes} bytes: raise --max-request-size")),
+        bytes if bytes > request_bytes as u64 => Err(too_large(bytes)),
         _ => Ok(()),
     }
 }
@@ -126,7 +138,8 @@ impl InputRecords {
             for number in 1.. {
                 let Some(line) = lines.next() else { break };
                 let invalid = |why| CliError::new(format!("line {number}: {why}"));
-                let record = line.map_err(CliError::from).and_then(|line| format.record(line).map_err(invalid));
+                let parse = |line| format.record(line)?.map(|record| within(record, request_bytes)).transpose();
+                let record = line.map_err(CliError::from).and_then(|line| parse(line).map_err(invalid));
                 let has_failed = record.is_err();
                 chunk.extend(record.map(|record| Some((number, record?))).transpose());
 
@@ -144,15 +157,20 @@ impl InputRecords {
     /// Like [`Self::read`], with a record for each file. The files are numbered like lines.
     pub fn of_files(format: LineFormat, paths: Vec<PathBuf>, request_bytes: usize) -> Result<Self, CliError> {
         let invalid = |path: &Path, why| CliError::new(format!("{}: {why}", path.display()));
+        let empty =
+            ProducerRecord { key: format.key.clone(), headers: format.headers.clone(), value: None, timestamp: None };
         for path in &paths {
-            check_file(path, request_bytes).map_err(|why| invalid(path, why))?;
+            check_file(path, empty.bytes_max(), request_bytes).map_err(|why| invalid(path, why))?;
         }
 
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
         let read = move || {
             for (number, path) in (1..).zip(&paths) {
-                let entry =
-                    format.record_of_file(path).map(|record| (number, record)).map_err(|why| invalid(path, why));
+                let entry = format
+                    .record_of_file(path)
+                    .and_then(|record| within(record, request_bytes))
+                    .map(|record| (number, record))
+                    .map_err(|why| invalid(path, why));
                 let has_failed = entry.is_err();
                 if sender.blocking_send(vec![entry]).is_err() || has_failed {
                     break;

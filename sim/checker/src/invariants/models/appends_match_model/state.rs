@@ -17,6 +17,7 @@
 
 use super::{ReplicaId, allow, timestamp_of};
 use crate::{
+    event::Inspection,
     invariants::{AnyEvent, Ledger, ObservedEvent},
     ledger::{Batch, Replica},
     time::{SimTime, whole_millis},
@@ -26,7 +27,10 @@ use collections::SortedMap;
 use metadata::config::broker_keys::PRODUCER_ID_EXPIRATION_MS;
 use protocol::ids::{CoordinatorEpoch, MetadataOffset, Offset, ProducerId, Sequence, TopicPartition};
 use std::cell::Cell;
-use storage::event::{BatchKind, LogEvent};
+use storage::{
+    event::{BatchKind, LogEvent},
+    inspection::Rewrite,
+};
 
 /// `ProducerStateEntry.NUM_BATCHES_TO_RETAIN`.
 const BATCHES_RETAINED: usize = 5;
@@ -91,6 +95,13 @@ pub(super) struct ProducerHistories {
 
 impl ProducerHistories {
     pub fn observe(&mut self, ledger: &Ledger, observed: &ObservedEvent<'_>) {
+        // A follower whose log has become empty may take over its leader's state, as a new one does.
+        if let AnyEvent::Inspection(Inspection::RewrittenLog { in_use: Some(tp), state, .. }) = observed.event
+            && state.after == Rewrite::Seeding
+        {
+            let history = self.partitions.entry(*tp).or_default();
+            history.copied_from = history.copied_from.max(state.log_end_offset);
+        }
         if !matches!(observed.event, AnyEvent::Log(_) | AnyEvent::Replica(ReplicaEvent::Directory { .. })) {
             return;
         }
