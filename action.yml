@@ -49,7 +49,7 @@ runs:
         GREGOR_SHA256: ${{ inputs.sha256 }}
     - id: cache
       if: steps.choice.outputs.key != ''
-      uses: actions/cache/restore@v5
+      uses: actions/cache/restore@v6
       with:
         path: ${{ runner.temp }}/gregor
         key: ${{ steps.choice.outputs.key }}
@@ -59,7 +59,7 @@ runs:
         "$GITHUB_ACTION_PATH/packaging/install" --build "$RUNNER_TEMP/gregor"
     # actions/cache would save at the end of the job, and only if the job has passed.
     - if: steps.choice.outputs.key != '' && steps.cache.outputs.cache-hit != 'true'
-      uses: actions/cache/save@v5
+      uses: actions/cache/save@v6
       with:
         path: ${{ runner.temp }}/gregor
         key: ${{ steps.choice.outputs.key }}

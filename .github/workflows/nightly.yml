@@ -13,13 +13,13 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 300
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - name: Search seeds that no earlier night has run
         run: make sweep RELEASE=1 SEEDS=30000 ARGS="--for 4h" FIRST_SEED="${GITHUB_RUN_NUMBER}000000"
       - name: Upload the failed runs
         if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: gregor-runs-sweep
           path: gregor-runs
@@ -33,12 +33,12 @@ jobs:
       matrix:
         target: [scenarios, mutants, score, check-installed]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - run: make ${{ matrix.target }}
       - name: Upload the failed runs
         if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: gregor-runs-${{ matrix.target }}
           path: gregor-runs
@@ -53,7 +53,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./
       - run: gregor sim run examples/ci/scenarios
 
@@ -61,9 +61,10 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      # The runner has Python, Java, Maven, Go, Node.js, Chromium and OpenSSL.
+      - uses: ./.github/actions/languages
+      # The runner has Chromium and OpenSSL.
       - run: sudo apt-get update && sudo apt-get install -y buildah busybox-static kcat postgresql redis-server rsync
       # It also has Helm and conda.
       - run: |
@@ -76,13 +77,13 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 300
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      # The runner has Python, Java and Maven.
+      - uses: ./.github/actions/languages
       - run: make conformance
       - name: Upload the results, and the logs of the tests that failed
         if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: conformance
           path: tests/conformance/target/on-gregor

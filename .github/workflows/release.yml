@@ -17,18 +17,18 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     # Programs that are linked with the runner's newer glibc would not start on Debian 12 or Ubuntu 22.04.
-    container: rust:1-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: rustup component add llvm-tools && make dist PGO=1
       - if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: training-${{ matrix.runner }}
           path: target/pgo/training
           if-no-files-found: ignore
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: built-archive-${{ matrix.runner }}
           path: target/dist
@@ -42,9 +42,9 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: make dist-image
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: built-image-${{ matrix.runner }}
           path: target/dist
@@ -58,7 +58,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: make test test-slow
 
   packages:
@@ -66,14 +66,15 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v7
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: built-*
           path: target/dist
           merge-multiple: true
+      - uses: ./.github/actions/languages
       - run: make packages
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: target/dist
@@ -88,11 +89,12 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v7
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: target/dist
+      - uses: ./.github/actions/languages
       - run: make check-packages
       - uses: ./
         with:
@@ -105,7 +107,7 @@ jobs:
     timeout-minutes: 180
     continue-on-error: true
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: make test test-slow
       # The training of a profile-guided build needs Linux.
       - run: make dist
@@ -114,7 +116,7 @@ jobs:
         with:
           source: target/dist
       - run: gregor sim run examples/ci/scenarios
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: macos
           path: target/dist
@@ -128,8 +130,8 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v7
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: target/dist

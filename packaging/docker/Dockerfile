@@ -2,7 +2,7 @@
 # repository:
 #   docker build -f packaging/docker/Dockerfile -t gregor .
 # As in Kafka's images, KAFKA_* variables set the configuration and CLUSTER_ID sets the cluster id.
-FROM rust:1-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc make libc6-dev binutils
 WORKDIR /source
 COPY . .

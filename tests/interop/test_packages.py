@@ -119,9 +119,9 @@ def run_action(runner, variables=(), action=ROOT, ref="", **inputs):
         if any(context[name] == value.strip("'") for name, value in conditions):
             continue
         given = expand(step.get("with", {}))
-        if step.get("uses") == "actions/cache/save@v5":
+        if step.get("uses") == "actions/cache/save@v6":
             shutil.copytree(given["path"], runner / "cache" / given["key"])
-        elif step.get("uses") == "actions/cache/restore@v5":
+        elif step.get("uses") == "actions/cache/restore@v6":
             if (runner / "cache" / given["key"]).exists():
                 shutil.copytree(runner / "cache" / given["key"], given["path"])
                 context["steps.cache.outputs.cache-hit"] = "true"
