@@ -1,9 +1,9 @@
 """Runs etcd and Kubernetes' API server, scheduler and controllers."""
 
 import contextlib
-import ctypes
 import http.client
 import json
+import os
 import secrets
 import ssl
 import subprocess
@@ -14,24 +14,22 @@ from processes import run
 #: The address of the API server, on the bridge to which the pods are attached.
 GATEWAY = "10.9.0.1"
 NAMESPACE = "kafka"
-CLONE_NEWNET = 0x40000000
 CONTROLLERS = "statefulset,disruption,persistentvolume-binder,serviceaccount,root-ca-cert-publisher"
 
 
 @contextlib.contextmanager
 def private_network():
     """Moves this thread and its future children to a new network namespace with a bridge, where all ports are free."""
-    # The module os has these calls only from Python 3.12.
-    libc = ctypes.CDLL(None)
     with open("/proc/thread-self/ns/net") as original:
-        assert libc.unshare(CLONE_NEWNET) == 0, "this test requires root"
+        assert os.geteuid() == 0, "this test requires root"
+        os.unshare(os.CLONE_NEWNET)
         try:
             run("ip", "link", "set", "lo", "up")
             run("ip", "link", "add", "pods", "address", "02:00:00:00:00:01", "up", "type", "bridge")
             run("ip", "address", "add", f"{GATEWAY}/24", "dev", "pods")
             yield
         finally:
-            assert libc.setns(original.fileno(), CLONE_NEWNET) == 0
+            os.setns(original, os.CLONE_NEWNET)
 
 
 def self_signed(directory, *names):
