@@ -15,7 +15,7 @@ from test_testkit import GoExample, NodeExample, RustExample
 
 pytestmark = pytest.mark.testkit
 HERE = Path(__file__).resolve().parent
-NODE_TOOLS = ["jest@30.5.2", "vitest@4.1.12", "typescript@7.1.2", "@types/node@20.19.43"]
+NODE_TOOLS = ["jest@30.5.2", "vitest@5.1.2", "typescript@7.1.2", "@types/node@26.6.13"]
 
 
 def install(kind, gregor, work):

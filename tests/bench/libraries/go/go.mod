@@ -1,6 +1,6 @@
 module gregor/bench
 
-go 1.22
+go 1.27
 
 require gregor/gregortest v0.0.0
 

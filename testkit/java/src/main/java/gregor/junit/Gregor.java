@@ -247,12 +247,12 @@ public final class Gregor implements AutoCloseable {
 
     /** Adds a broker, which stays until the cluster stops. Returns its id once it serves. */
     public int addBroker() {
-        return ids(call("POST", "/v1/nodes")).get(0);
+        return ids(call("POST", "/v1/nodes")).getFirst();
     }
 
     /** As {@link #addBroker()}, in a rack. */
     public int addBroker(String rack) {
-        return ids(call("POST", "/v1/nodes", Fields.NONE.with("rack", rack))).get(0);
+        return ids(call("POST", "/v1/nodes", Fields.NONE.with("rack", rack))).getFirst();
     }
 
     /** Returns the ids of the nodes that a selector matches now. The node faults return the same. */

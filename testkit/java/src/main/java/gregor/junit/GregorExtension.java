@@ -45,7 +45,7 @@ public final class GregorExtension implements BeforeAllCallback, TestInstancePre
     /** Returns the cluster, and starts it if necessary. Use it where JUnit does not resolve parameters. */
     public Gregor cluster() {
         List<String> key = Program.variable("GREGOR_HTTP") == null ? options.serveArguments() : options.arguments;
-        return CLUSTERS.computeIfAbsent(key, unused -> Gregor.start(options));
+        return CLUSTERS.computeIfAbsent(key, _ -> Gregor.start(options));
     }
 
     @Override

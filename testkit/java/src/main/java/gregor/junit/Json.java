@@ -19,17 +19,15 @@ record Json(Object value) {
 
     /** Formats maps, strings and numbers. */
     static String format(Object value) {
-        if (value instanceof Map<?, ?> map) {
-            return map.entrySet().stream()
+        return switch (value) {
+            case Map<?, ?> map -> map.entrySet().stream()
                     .map(field -> format(field.getKey()) + ":" + format(field.getValue()))
                     .collect(Collectors.joining(",", "{", "}"));
-        }
-        if (value instanceof String text) {
-            return text.chars()
+            case String text -> text.chars()
                     .mapToObj(c -> c < ' ' || c == '"' || c == '\\' ? "\\u%04x".formatted(c) : Character.toString(c))
                     .collect(Collectors.joining("", "\"", "\""));
-        }
-        return value.toString();
+            default -> value.toString();
+        };
     }
 
     Json get(String field) {

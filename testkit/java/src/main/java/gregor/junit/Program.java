@@ -44,9 +44,7 @@ final class Program {
     /** Returns the first line that a process prints, or null if it ends first. */
     static String firstLine(Process process, Duration timeout) throws IOException, InterruptedException {
         FutureTask<String> line = new FutureTask<>(process.inputReader(StandardCharsets.UTF_8)::readLine);
-        Thread reader = new Thread(line, "gregor-start");
-        reader.setDaemon(true);
-        reader.start();
+        Thread.ofPlatform().name("gregor-start").daemon().start(line);
         try {
             return line.get(timeout.toMillis(), TimeUnit.MILLISECONDS);
         } catch (ExecutionException error) {

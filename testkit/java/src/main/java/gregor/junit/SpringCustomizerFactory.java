@@ -32,7 +32,7 @@ final class SpringCustomizerFactory implements ContextCustomizerFactory {
         List<GregorExtension> registered =
                 AnnotationSupport.findAnnotatedFieldValues(testClass, RegisterExtension.class, GregorExtension.class);
         if (!registered.isEmpty()) {
-            return Optional.of(registered.get(0));
+            return Optional.of(registered.getFirst());
         }
 
         for (ExtendWith annotation : AnnotationSupport.findRepeatableAnnotations(testClass, ExtendWith.class)) {
@@ -53,7 +53,7 @@ final class SpringCustomizerFactory implements ContextCustomizerFactory {
             MutablePropertySources sources = context.getEnvironment().getPropertySources();
             sources.addFirst(source);
             // A later customizer, such as that of @DynamicPropertySource, may put its own source first.
-            context.addBeanFactoryPostProcessor(beans -> sources.addFirst(source));
+            context.addBeanFactoryPostProcessor(_ -> sources.addFirst(source));
         }
     }
 }
