@@ -19,8 +19,8 @@ from records import PARTITIONS
 
 #: The clients that use transaction version 2 (KIP-890) if the cluster has finalized it.
 VERSION_2_CLIENTS = {"java", "franz-go"}
-#: How the clients word the errors of a commit. sarama has no name for PRODUCER_FENCED.
-FENCED = "fenced|epoch|error code = 90"
+#: How the clients word the errors of a commit.
+FENCED = "fence[ds]|epoch"
 #: After a timeout, Kafka fences the producer or answers INVALID_TXN_STATE.
 TIMED_OUT = FENCED + "|invalid.?txn.?state"
 
