@@ -117,8 +117,8 @@ test-threads: ## Run the locks and the hand-offs between threads in many orders 
 	$(CARGO) test $(THREADS_BUILD) --quiet -- $(ARGS)
 
 INTEROP_VENV = $(or $(GREGOR_INTEROP),tests/interop/target)/python
-$(INTEROP_VENV)/installed: tests/interop/python/requirements.txt
-	python3 -m venv $(INTEROP_VENV)
+$(INTEROP_VENV)/installed: tests/interop/python/requirements.txt .python-version
+	python3 -m venv --clear $(INTEROP_VENV)
 	$(INTEROP_VENV)/bin/pip install --quiet -r $<
 	touch $@
 

@@ -37,6 +37,7 @@ use collections::SortedMap;
 use contact::LeaderContact;
 use identity::IdentityFile;
 use log_store::{LogOwner, LogStore};
+use metadata::record::DecodeError;
 use network::{PeerOptions, SnapshotMessage};
 use openraft::{
     Config, SnapshotPolicy,
@@ -536,14 +537,14 @@ fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ErrorCode> {
     postcard::from_bytes(body).map_err(undecodable)
 }
 
-fn undecodable(error: postcard::Error) -> ErrorCode {
+fn undecodable(error: DecodeError) -> ErrorCode {
     tracing::warn!(%error, "cannot decode Raft message");
     ErrorCode::InvalidRequest
 }
 
 fn response<A: Serialize, E: std::fmt::Display>(response: Result<A, E>) -> Result<Bytes, ErrorCode> {
     match response {
-        Ok(response) => Ok(postcard::to_stdvec(&response).expect("openraft responses are serializable").into()),
+        Ok(response) => Ok(postcard::to_vec(&response).expect("openraft responses are serializable").into()),
         Err(error) => {
             tracing::warn!(%error, "Raft has stopped");
             Err(ErrorCode::BrokerNotAvailable)

@@ -99,9 +99,9 @@ proptest! {
     fn encoding_and_hash_equal_those_of_btree(entries in vec((0..KEYS, vec(any::<u8>(), 0..12)), 0..20)) {
         let ours: SortedMap<_, _> = entries.iter().map(|(key, set)| (*key, SortedSet::from_iter(set.clone()))).collect();
         let model: BTreeMap<_, _> = entries.into_iter().map(|(key, set)| (key, BTreeSet::from_iter(set))).collect();
-        let bytes = postcard::to_stdvec(&model).unwrap();
+        let bytes = postcard::to_vec(&model).unwrap();
         let hasher = RandomState::new();
-        assert_eq!(postcard::to_stdvec(&ours).unwrap(), bytes);
+        assert_eq!(postcard::to_vec(&ours).unwrap(), bytes);
         assert_eq!(hasher.hash_one(&ours), hasher.hash_one(&model));
         assert_eq!(postcard::from_bytes(&bytes), Ok(ours));
     }

@@ -15,7 +15,7 @@ pub fn with_mutants(layer: &proc_macro2::TokenStream, item: TokenStream) -> Toke
             rewrite::function(layer, "", &function.sig, &mut function.block);
         }
         Item::Impl(block) => {
-            let implemented = block.trait_.as_ref().map(|(_, path, _)| path);
+            let implemented = block.trait_.as_ref().map(|(path, _)| path);
             let owner = format!("{} {}", implemented.to_token_stream(), block.self_ty.to_token_stream());
             for member in &mut block.items {
                 if let ImplItem::Fn(function) = member {

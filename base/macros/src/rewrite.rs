@@ -189,10 +189,10 @@ impl VisitMut for Rewriter {
     }
 
     fn visit_arm_mut(&mut self, arm: &mut syn::Arm) {
-        match &mut arm.guard {
-            Some((_, guard)) if is_compound(guard) => self.visit_expr_mut(guard),
-            Some((_, guard)) => self.force(guard, true),
-            None => {}
+        match &mut arm.pat {
+            syn::Pat::Guard(pat) if is_compound(&pat.guard) => self.visit_expr_mut(&mut pat.guard),
+            syn::Pat::Guard(pat) => self.force(&mut pat.guard, true),
+            _ => {}
         }
         if matches!(*arm.body, Expr::Assign(_)) && is_skippable(&arm.body) {
             *arm.body = Expr::Verbatim(self.skip(&mut arm.body));

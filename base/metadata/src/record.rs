@@ -122,6 +122,9 @@ impl fmt::Display for ConfigResource {
     }
 }
 
+/// Why postcard cannot read a value from a slice.
+pub type DecodeError = postcard::DeserializerError<postcard::UnexpectedEnd, std::convert::Infallible>;
+
 /// The reason why a metadata record cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
@@ -159,7 +162,7 @@ pub enum RecordError {
         /// The version in the header.
         version: u16,
         /// The deserialization error.
-        cause: postcard::Error,
+        cause: DecodeError,
     },
     /// The input has trailing bytes after the last field.
     #[error("metadata record {name} version {version} has {extra} trailing bytes")]
@@ -445,7 +448,7 @@ fn write<T: Serialize>(record_type: u16, version: u16, fields: &T) -> Bytes {
     let mut bytes = Vec::with_capacity(64);
     bytes.extend_from_slice(&record_type.to_be_bytes());
     bytes.extend_from_slice(&version.to_be_bytes());
-    let bytes = postcard::to_extend(fields, bytes).expect("serializing sized fields into a Vec cannot fail");
+    postcard::to_extend(fields, &mut bytes).expect("serializing sized fields into a Vec cannot fail");
     Bytes::from(bytes)
 }
 

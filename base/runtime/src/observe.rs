@@ -26,9 +26,8 @@ pub(crate) use instrumentation::{fold, name_hash};
 #[inline]
 pub fn is_simulated() -> bool {
     #[cfg(feature = "simulation")]
-    if crate::simulation::current_process().is_some() {
-        return true;
-    }
+    return crate::simulation::current_process().is_some();
+    #[cfg(not(feature = "simulation"))]
     false
 }
 

@@ -280,7 +280,7 @@ fn read_entries(file: &File, count: usize, positions: Range<u64>) -> io::Result<
     for at in (from..count).step_by(BLOCK_ENTRIES) {
         let mut bytes = vec![0; (count - at).min(BLOCK_ENTRIES) * ENTRY_BYTES];
         file.read_exact_at(&mut bytes, (at * ENTRY_BYTES) as u64)?;
-        let block = bytes.chunks_exact(ENTRY_BYTES).map(GapEntry::decode);
+        let block = bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(|entry| GapEntry::decode(entry));
         let before = entries.len();
         entries.extend(block.filter(|entry| positions.contains(&u64::from(entry.position))));
         // One corrupt position does not end the search.

@@ -44,7 +44,8 @@ pub enum RemoteFormatError {
 
 /// Returns the format version, the value in postcard's encoding, and the CRC-32C of both.
 fn seal(value: &impl Serialize) -> Vec<u8> {
-    let mut bytes = postcard::to_extend(value, vec![FORMAT_VERSION]).expect("numbers and strings can be serialized");
+    let mut bytes = vec![FORMAT_VERSION];
+    postcard::to_extend(value, &mut bytes).expect("numbers and strings can be serialized");
     let checksum = crc32c(&bytes);
     bytes.extend(checksum.to_be_bytes());
     bytes

@@ -291,7 +291,7 @@ impl TransactionIndex {
 }
 
 fn decode(bytes: &[u8]) -> impl DoubleEndedIterator<Item = AbortedTransaction> {
-    bytes.chunks_exact(ENTRY_BYTES).map(|entry| {
+    bytes.as_chunks::<ENTRY_BYTES>().0.iter().map(|entry| {
         let mut fields = &entry[size_of_val(&VERSION)..];
         AbortedTransaction {
             producer_id: ProducerId(fields.get_i64()),

@@ -166,7 +166,7 @@ fn metadata(cluster: &FakeCluster, request: &MetadataRequest) -> MetadataRespons
                     .with_name(Some(topic_name(name)))
                     .with_topic_id(uuid::Uuid::from_u128(1))
             });
-            Some(orders).filter(|_| !is_stale).into_iter().chain(created).collect()
+            (!is_stale).then_some(orders).into_iter().chain(created).collect()
         }
         Some(requested) => {
             let requested = requested.iter().filter_map(|topic| topic.name.as_ref());

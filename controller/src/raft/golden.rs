@@ -35,7 +35,7 @@ const ADVICE: &str = "If these bytes change, controllers of two builds cannot fo
 
 /// Returns the name and the value's bytes in hexadecimal, and checks that they decode to the value.
 fn line<T: Serialize + DeserializeOwned + Debug>(name: &str, value: &T) -> String {
-    let bytes = postcard::to_stdvec(value).unwrap();
+    let bytes = postcard::to_vec(value).unwrap();
     let (decoded, rest) = postcard::take_from_bytes::<T>(&bytes).unwrap();
     assert_eq!((format!("{decoded:?}"), rest.len()), (format!("{value:?}"), 0), "{name}");
     let hex: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

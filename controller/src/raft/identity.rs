@@ -72,7 +72,7 @@ impl IdentityFile {
         let Some(identity) = identity.filter(|_| identity != self.contents()) else { return Ok(()) };
         let _writing = self.writing.lock().await;
         let mut bytes = Vec::new();
-        frames::write(&mut bytes, 0, &postcard::to_stdvec(&identity).map_err(io::Error::other)?);
+        frames::write(&mut bytes, 0, &postcard::to_vec(&identity).map_err(io::Error::other)?);
         self.disk.write_atomically(IDENTITY_FILE, &bytes).await?;
         self.contents.send_replace(Some(identity));
         tracing::info!(quorum_id = %identity.quorum_id, "controller recorded the id of its quorum");

@@ -111,10 +111,10 @@ mod tests {
     #[test]
     fn refused_vote_shows_both_logs() {
         let vote = VoteRequest::<RaftTypes>::new(Vote::new(4, BrokerId(2)), Some(log_id(2, 6)));
-        let body = postcard::to_stdvec(&vote).unwrap().into();
+        let body = postcard::to_vec(&vote).unwrap().into();
         let request = RaftRequest { cluster_id: "c".into(), kind: RaftMessageType::Vote, target: BrokerId(1), body };
         let response = VoteResponse::<RaftTypes>::new(Vote::new(3, BrokerId(1)), Some(log_id(3, 9)), false);
-        let response = postcard::to_stdvec(&response).unwrap();
+        let response = postcard::to_vec(&response).unwrap();
 
         assert_eq!(describe_raft_request(&request).unwrap(), "Vote term 4, last entry 6@2");
         assert_eq!(describe_raft_response(&request, &response).unwrap(), "refused, term 3, last entry 9@3");

@@ -18,6 +18,7 @@ use super::{
 use crate::event::ControllerEvent;
 use bytes::Bytes;
 use connection::{ClientError, Connection, ConnectionOptions, PeerOutage};
+use metadata::record::DecodeError;
 use openraft::{
     OptionalSend, RaftNetworkV2,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -159,7 +160,7 @@ impl Link {
         // Responses are small: a vote or a log match position.
         let connection = Connection::connect(address, self.connection_options(1 << 20)).await?;
         let timeout = self.options.peer_timeout;
-        let own = encode(&self.voter.status())?;
+        let own = encode(&self.voter.status());
         let status: VoterStatus =
             postcard::from_bytes(&self.send(&connection, RaftMessageType::Status, own, timeout).await?)?;
         self.voter.check_quorum(&status)?;
@@ -291,14 +292,14 @@ impl Link {
         let mut response = Bytes::new();
         for part in parts::split((self.options.node_id, rand::next()), kind, body, part_bytes) {
             let timeout = if part.completes.is_some() { store_timeout } else { timeout };
-            response = self.send(&connection, RaftMessageType::Part, encode(&part)?, timeout).await?;
+            response = self.send(&connection, RaftMessageType::Part, encode(&part), timeout).await?;
         }
         Ok(response)
     }
 }
 
-fn encode(message: &impl Serialize) -> Result<Bytes, CallError> {
-    Ok(postcard::to_stdvec(message)?.into())
+fn encode(message: &impl Serialize) -> Bytes {
+    postcard::to_vec(message).expect("openraft's requests are serializable").into()
 }
 
 /// The reason why a Raft RPC returned no usable response.
@@ -315,8 +316,8 @@ pub enum CallError {
     Client(#[from] ClientError),
     #[error("the peer rejected the request: {0}")]
     Rejected(ErrorCode),
-    #[error("cannot encode or decode the message: {0}")]
-    Codec(#[from] postcard::Error),
+    #[error("cannot decode the response: {0}")]
+    Undecodable(#[from] DecodeError),
     #[error("controller {0} has no known address")]
     UnknownPeer(BrokerId),
     #[error("this controller is shutting down")]
@@ -353,7 +354,7 @@ impl From<CallError> for RPCError<RaftTypes> {
             | CallError::OtherDirectory(_)
             | CallError::Client(_)
             | CallError::Rejected(_)
-            | CallError::Codec(_)
+            | CallError::Undecodable(_)
             | CallError::UnknownPeer(_)
             | CallError::Stopped
             | CallError::BackingOff => Unreachable::new(&error).into(),
@@ -391,7 +392,7 @@ impl Peer {
         request: &impl Serialize,
         timeout: Duration,
     ) -> Result<A, CallError> {
-        let body = encode(request)?;
+        let body = encode(request);
         let link = self.link.as_ref().ok_or(CallError::UnknownPeer(self.target))?;
         let called_at = time::now();
         let response = link.call(kind, body, timeout).await;

@@ -99,7 +99,7 @@ impl SnapshotFile {
             return Ok(());
         }
         let mut bytes = Vec::with_capacity(image.len() + 256);
-        frames::write(&mut bytes, 0, &postcard::to_stdvec(meta).map_err(io::Error::other)?);
+        frames::write(&mut bytes, 0, &postcard::to_vec(meta).map_err(io::Error::other)?);
         frames::write(&mut bytes, 0, image);
         self.disk.write_atomically(&self.file, &bytes).await?;
         *covered = meta.last_log_id;

@@ -58,7 +58,7 @@ openraft::declare_raft_types!(
 
 /// Converts a value of [`SuiteTypes`] to the same value of [`RaftTypes`], or back.
 fn convert<Source: Serialize, Target: DeserializeOwned>(value: &Source) -> Target {
-    let bytes = postcard::to_stdvec(value).unwrap();
+    let bytes = postcard::to_vec(value).unwrap();
     postcard::from_bytes(&bytes).unwrap()
 }
 

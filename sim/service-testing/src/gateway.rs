@@ -172,7 +172,7 @@ pub struct Recording {
 impl Recording {
     /// Returns the contents of a recording's file.
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("writing to memory does not fail")
+        postcard::to_vec(self).expect("writing to memory does not fail")
     }
 
     /// Parses the result of [`Self::to_bytes`]. Returns `None` if it is damaged.

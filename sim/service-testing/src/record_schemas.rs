@@ -179,7 +179,7 @@ mod tests {
         let added =
             SchemaEvent::Added { id: 3, format: Format::Avro, text: r#""long""#.into(), references: Vec::new() };
         for event in [added, SchemaEvent::OfInput(vec![3])] {
-            schemas.apply(postcard::from_bytes(&postcard::to_stdvec(&event).unwrap()).unwrap(), &scenario);
+            schemas.apply(postcard::from_bytes(&postcard::to_vec(&event).unwrap()).unwrap(), &scenario);
         }
         (schemas, scenario)
     }

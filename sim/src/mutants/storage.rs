@@ -22,7 +22,7 @@ pub const ALL: &[Mutant] = &[
         name: "directory-changes-are-not-ordered",
         source: "Pillai et al., All File Systems Are Not Created Equal, 2014",
         about: "the renames and removals of segments survive a power loss in any order",
-        expected: &["recovery_keeps_synced"],
+        expected: &["recovery_keeps_synced", "indexes_match_log"],
         seeds_max: 2000,
     },
     Mutant {

@@ -240,11 +240,11 @@ pub(super) fn is_undetectable(disk: &SimDisk, path: &str, segment: &[u8], positi
     let entry = [&(start as u32).to_be_bytes()[..], &offset.0.to_be_bytes()[..]].concat();
     let moved = offset.0 ^ (1_i64 << (8 * (7 - (position - start)) + u64::from(bit)));
     // An entry written before a truncation may have a lower next base offset.
-    let detects = |found: &[u8]| {
+    let detects = |found: &[u8; GAP_ENTRY_BYTES]| {
         found.starts_with(&entry)
             && moved < i64::from_be_bytes(found[16..].try_into().expect("the entry ends with an eight-byte offset"))
     };
-    let has_entry = |index: Vec<u8>| index.chunks_exact(GAP_ENTRY_BYTES).any(detects);
+    let has_entry = |index: Vec<u8>| index.as_chunks().0.iter().any(detects);
     let index = format!("{stem}.gapindex");
     !(disk.durable(&index).is_some_and(has_entry) && disk.written(&index).is_some_and(has_entry))
 }

@@ -141,8 +141,7 @@ impl SimCluster {
         let choices = &mut Choices(pick);
         let mut has_changed = false;
         let host = &self.hosts[&id];
-        let metadata_disk =
-            Some(&host.metadata_disk).filter(|_| host.is_controller && !self.stand_ins.contains_key(&id));
+        let metadata_disk = (host.is_controller && !self.stand_ins.contains_key(&id)).then_some(&host.metadata_disk);
         for disk in self.corruptible_disks(id).chain(metadata_disk).cloned().collect::<Vec<_>>() {
             for (directory, files) in stored_files(&disk) {
                 match self.partition_in(&disk, &directory) {

@@ -120,7 +120,7 @@ impl Program {
                 progress("looking for Apache Kafka; the first run downloads it from Maven");
                 let java = first_line(Command::new("java").arg("--version"));
                 let kafka = first_line(kafka_tool().args(["TopicCommand", "--version"]));
-                let advice = "Kafka needs Java 17 and Maven: install them, or leave kafka out of --targets";
+                let advice = "Kafka needs Java 25 and Maven: install them, or leave kafka out of --targets";
                 Ok(format!("Apache Kafka {} on {}", kafka.context(advice)?, java.context(advice)?))
             }
             Self::Gregor(file) => first_line(Command::new(file).arg("--version"))

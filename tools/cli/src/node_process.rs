@@ -51,7 +51,7 @@ pub fn configure(properties: &Properties) -> Result<Node, CliError> {
 
 /// Returns the name of this host.
 pub fn host_name() -> String {
-    sysinfo::System::host_name().unwrap_or_else(|| "localhost".into())
+    sysinfo::System::host_name().unwrap_or_else(|_| "localhost".into())
 }
 
 /// Converts an error of [`Node::format`]. An invalid argument is a usage error.

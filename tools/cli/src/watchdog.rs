@@ -57,7 +57,7 @@ pub fn start(disks: Vec<Disk>) -> io::Result<()> {
 fn run(disks: SortedMap<String, Disk>) {
     let mut silences: Vec<Silence> = disks.keys().map(|_| Silence::default()).collect();
     let mut checked_at = time::now();
-    for tick in 1_u64.. {
+    for tick in 1..u64::MAX {
         thread::sleep(TICK);
         let now = time::now();
         let late = (now - checked_at).saturating_sub(TICK);

@@ -14,10 +14,10 @@ use axum::{
     extract::{Request, State},
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header},
     middleware::Next,
-    response::{Html, IntoResponse, Redirect, Response},
+    response::{IntoResponse, Redirect, Response},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use maud::{DOCTYPE, html};
+use maud::{DOCTYPE, Html, html};
 use runtime::http::origin::{foreign_header, is_from_other_site};
 use std::{net::SocketAddr, sync::Arc};
 
@@ -116,7 +116,7 @@ pub(crate) async fn guard(State(policy): State<Arc<AccessPolicy>>, request: Requ
     response
 }
 
-fn confirmation(uri: &Uri) -> Html<String> {
+fn confirmation(uri: &Uri) -> Html {
     // A browser would take two slashes for the start of another host.
     let path = uri.path_and_query().map_or("", |it| it.as_str()).trim_start_matches(['/', '\\']);
     let page = html! {
@@ -132,7 +132,7 @@ fn confirmation(uri: &Uri) -> Html<String> {
             }
         }
     };
-    Html(page.0)
+    page
 }
 
 /// Takes the same time wherever the texts differ.

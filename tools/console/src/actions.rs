@@ -20,11 +20,10 @@ use administration::changes::{ChangeEffect, ChangeFailure};
 use axum::{
     extract::{Path, RawQuery, State},
     http::StatusCode,
-    response::Html,
 };
 use client::{Admin, Cluster};
 use futures_util::future::BoxFuture;
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::wording::capitalized;
 use runtime::task;
 use std::{sync::Arc, time::Duration};
@@ -47,7 +46,7 @@ type ParseAction = fn(&ClusterSnapshot, &Parameters) -> Result<Box<dyn Action>, 
 struct ActionForm {
     title: String,
     /// The explanation and the fields.
-    body: Markup,
+    body: Html,
     button: String,
     is_destructive: bool,
     /// Whether the dialog closes at once, so that the user can watch the effect.
@@ -55,7 +54,7 @@ struct ActionForm {
 }
 
 impl ActionForm {
-    fn new(title: impl Into<String>, button: &str, body: Markup) -> Self {
+    fn new(title: impl Into<String>, button: &str, body: Html) -> Self {
         Self { title: title.into(), body, button: button.to_owned(), is_destructive: false, is_watched: false }
     }
 
@@ -70,7 +69,7 @@ trait Action: Send + Sync {
     fn command(&self, console: &Console) -> String;
 
     /// Shows what the action would change, if the dialog cannot know.
-    fn preview<'a>(&'a self, _console: &'a Console) -> BoxFuture<'a, Result<Markup, String>> {
+    fn preview<'a>(&'a self, _console: &'a Console) -> BoxFuture<'a, Result<Html, String>> {
         Box::pin(async { Ok(html! {}) })
     }
 
@@ -120,7 +119,7 @@ async fn require_quorum(console: &Console) -> Result<(), ChangeFailure> {
     lost.map_or(Ok(()), |cause| Err(ChangeFailure::not_done(cause)))
 }
 
-fn failure_notice(failure: &ChangeFailure) -> Markup {
+fn failure_notice(failure: &ChangeFailure) -> Html {
     let tone = if failure.effect == ChangeEffect::NotDone { "bad" } else { "warning" };
     html! {
         div class={ "notice " (tone) } role="alert" {
@@ -129,10 +128,10 @@ fn failure_notice(failure: &ChangeFailure) -> Markup {
     }
 }
 
-fn respond(result: Result<Markup, String>) -> (StatusCode, Html<String>) {
+fn respond(result: Result<Html, String>) -> (StatusCode, Html) {
     match result {
-        Ok(markup) => (StatusCode::OK, Html(markup.0)),
-        Err(reason) => (StatusCode::UNPROCESSABLE_ENTITY, Html(error(&reason).0)),
+        Ok(markup) => (StatusCode::OK, markup),
+        Err(reason) => (StatusCode::UNPROCESSABLE_ENTITY, error(&reason)),
     }
 }
 
@@ -141,7 +140,7 @@ pub(crate) async fn dialog(
     Path(name): Path<String>,
     RawQuery(query): RawQuery,
     given: Parameters,
-) -> (StatusCode, Html<String>) {
+) -> (StatusCode, Html) {
     let cluster = console.monitor.visit().await;
     let target = format!("/actions/{name}?{}", query.unwrap_or_default());
     let build = move || find(&name).and_then(|kind| (kind.form)(&console, &cluster, &given));
@@ -165,7 +164,7 @@ pub(crate) async fn preview(
     State(console): State<Arc<Console>>,
     Path(name): Path<String>,
     given: Parameters,
-) -> (StatusCode, Html<String>) {
+) -> (StatusCode, Html) {
     let cluster = console.monitor.visit().await;
     let preview = async {
         let action = (find(&name)?.parse)(&cluster, &given)?;
@@ -179,7 +178,7 @@ pub(crate) async fn run(
     State(console): State<Arc<Console>>,
     Path(name): Path<String>,
     given: Parameters,
-) -> (StatusCode, Html<String>) {
+) -> (StatusCode, Html) {
     let run = async move {
         let cluster = console.monitor.visit().await;
         let action = (find(&name)?.parse)(&cluster, &given)?;
@@ -195,6 +194,6 @@ pub(crate) async fn run(
     // A change goes to its end even if the connection closes.
     match task::spawn("console-action", run).await.unwrap_or_else(|error| Err(ChangeFailure::unknown(error))) {
         Ok(markup) => respond(Ok(markup)),
-        Err(failure) => (StatusCode::UNPROCESSABLE_ENTITY, Html(failure_notice(&failure).0)),
+        Err(failure) => (StatusCode::UNPROCESSABLE_ENTITY, failure_notice(&failure)),
     }
 }

@@ -26,9 +26,8 @@ use administration::health::Severity;
 use axum::{
     extract::{FromRequest, Request},
     http::StatusCode,
-    response::Html,
 };
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use std::sync::Arc;
 use widgets::{Tone, badge};
 
@@ -61,7 +60,7 @@ impl FromRequest<Arc<Console>> for Visit {
 
 impl Visit {
     /// Returns a whole page. The browser keeps it up to date, unless its content is marked with `data-keep`.
-    fn page(&self, section: &str, title: &str, content: Markup) -> Html<String> {
+    fn page(&self, section: &str, title: &str, content: Html) -> Html {
         let page = html! {
             (DOCTYPE)
             html lang="en" {
@@ -88,10 +87,10 @@ impl Visit {
                 }
             }
         };
-        Html(page.0)
+        page
     }
 
-    fn navigation(&self, section: &str) -> Markup {
+    fn navigation(&self, section: &str) -> Html {
         let health = match (self.cluster.at, self.cluster.severity) {
             (0, _) => badge(Tone::Neutral, "Connecting"),
             _ if !self.cluster.is_reachable() => badge(Tone::Bad, "Unreachable"),
@@ -118,7 +117,7 @@ impl Visit {
     }
 
     /// Says that the page is out of date, and why.
-    fn banner(&self) -> Markup {
+    fn banner(&self) -> Html {
         let cluster = &self.cluster;
         html! {
             @if cluster.at == 0 {
@@ -136,7 +135,7 @@ impl Visit {
     }
 
     /// Returns a button that opens the dialog of an action. A read-only console has none.
-    fn button(&self, class: &str, label: &str, action: &str, subject: &[(&str, &str)]) -> Markup {
+    fn button(&self, class: &str, label: &str, action: &str, subject: &[(&str, &str)]) -> Html {
         html! {
             @if !self.console.options.is_read_only {
                 button class=(class) type="button" data-dialog=(actions::address(action, subject)) { (label) }
@@ -150,7 +149,7 @@ impl Visit {
     }
 }
 
-pub(crate) async fn not_found(visit: Visit) -> (StatusCode, Html<String>) {
+pub(crate) async fn not_found(visit: Visit) -> (StatusCode, Html) {
     let content = html! {
         (widgets::heading("Page not found", html! {}, html! {}))
         section.card { (widgets::empty("The console has no page at this address.")) }

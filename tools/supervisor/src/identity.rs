@@ -59,9 +59,13 @@ pub(crate) fn runs_elsewhere(process: &str, folder: &Path) -> SupervisorError {
 }
 
 pub(crate) fn load_processes(which: ProcessesToUpdate<'_>) -> System {
-    let mut system = System::new();
-    let details = ProcessRefreshKind::nothing().with_cmd(UpdateKind::Always).without_tasks();
-    system.refresh_processes_specifics(which, false, details);
+    processes_with(which, ProcessRefreshKind::nothing().with_cmd(UpdateKind::Always))
+}
+
+/// Reads the given details of some processes of this host, without their threads.
+pub fn processes_with(which: ProcessesToUpdate<'_>, details: ProcessRefreshKind) -> System {
+    let mut system = System::new().expect("sysinfo supports every system for which gregor compiles");
+    system.refresh_processes_specifics(which, false, details.without_tasks());
     system
 }
 

@@ -63,7 +63,7 @@ impl KafkaInstallation {
             let java = java.display();
             return Err(SupervisorError::invalid(
                 "kafka",
-                format!("cannot run {java} ({error}): install Java 17, or set JAVA_HOME"),
+                format!("cannot run {java} ({error}): install Java 25, or set JAVA_HOME"),
             ));
         }
         Ok(Self { version, jars: jars.canonicalize()?, java })

@@ -40,7 +40,7 @@ pub use credentials::{FILE_VARIABLE, LocalSecurity, Mechanism, SecurityFlags};
 pub use error::{FailureKind, SupervisorError};
 pub use external::{ExternalListener, LISTEN_VARIABLE};
 pub use files::{create_private_directory, hide_from_git, private_temporary_directory};
-pub use identity::shares_pid_namespace;
+pub use identity::{processes_with, shares_pid_namespace};
 pub use kafka::KafkaInstallation;
 pub use monitor::{ClusterMonitor, ObservedCluster};
 pub use object_store::create_object_store;

@@ -16,7 +16,7 @@ use std::{
     fmt, io,
     path::{Path, PathBuf},
 };
-use sysinfo::{Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
+use sysinfo::{Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, UpdateKind};
 
 /// The programs that run the development server.
 const PROGRAMS: [&str; 2] = ["gregor", "gregor-sim"];
@@ -52,10 +52,9 @@ impl PortHolder {
     }
 
     fn find_all(port: u16) -> Vec<Self> {
-        let details = ProcessRefreshKind::nothing().without_tasks();
+        let details = ProcessRefreshKind::nothing();
         let details = details.with_cmd(UpdateKind::Always).with_cwd(UpdateKind::Always).with_user(UpdateKind::Always);
-        let mut system = System::new();
-        system.refresh_processes_specifics(ProcessesToUpdate::All, false, details);
+        let system = crate::processes_with(ProcessesToUpdate::All, details);
 
         let candidates = system.processes().values().filter(|process| is_candidate(process));
         candidates.filter_map(|process| Self::of(process, port)).collect()

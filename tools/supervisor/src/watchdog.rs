@@ -21,7 +21,7 @@ use std::{
     process::{Child, Command, Stdio},
     time::Duration,
 };
-use sysinfo::{Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
+use sysinfo::{Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, UpdateKind};
 
 /// The environment variable that marks a process with the directory of its run.
 pub const DIRECTORY_VARIABLE: &str = "GREGOR_RUN_DIR";
@@ -157,9 +157,8 @@ pub fn marked(directory: &Path, instance: Option<usize>) -> Vec<Pid> {
     let mut of_run = OsString::from(format!("{DIRECTORY_VARIABLE}="));
     of_run.push(directory);
     let of_instance = instance.map(|instance| OsString::from(format!("{INSTANCE_VARIABLE}={instance}")));
-    let mut system = System::new();
-    let wanted = ProcessRefreshKind::nothing().without_tasks().with_environ(UpdateKind::Always);
-    system.refresh_processes_specifics(ProcessesToUpdate::All, true, wanted);
+    let wanted = ProcessRefreshKind::nothing().with_environ(UpdateKind::Always);
+    let system = crate::processes_with(ProcessesToUpdate::All, wanted);
     let has_marks =
         |process: &Process| of_instance.iter().chain([&of_run]).all(|mark| process.environ().contains(mark));
     let is_of_run = |process: &&Process| {

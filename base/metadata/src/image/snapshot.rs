@@ -41,7 +41,7 @@ pub enum SnapshotError {
         /// The version in the header.
         version: u16,
         /// The deserialization error.
-        cause: postcard::Error,
+        cause: crate::record::DecodeError,
     },
     /// The input has trailing bytes after the image.
     #[error("metadata snapshot version {version} has {extra} trailing bytes")]
@@ -97,11 +97,13 @@ impl Image {
         };
         let has_cordons = self.brokers().any(|(_, broker)| !broker.cordoned.is_empty());
         let version = if has_cordons { CORDON_VERSION } else { VERSION };
-        let mut bytes = postcard::to_extend(&body, version.to_be_bytes().to_vec());
+        let mut bytes = version.to_be_bytes().to_vec();
+        let mut written = postcard::to_extend(&body, &mut bytes);
         for (_, broker) in self.brokers().filter(|_| has_cordons) {
-            bytes = bytes.and_then(|bytes| postcard::to_extend(&broker.cordoned, bytes));
+            written = written.and_then(|()| postcard::to_extend(&broker.cordoned, &mut bytes));
         }
-        Bytes::from(bytes.expect("serializing sized fields into a Vec cannot fail"))
+        written.expect("serializing sized fields into a Vec cannot fail");
+        Bytes::from(bytes)
     }
 
     /// Decodes a snapshot that [`Image::encode`] wrote.

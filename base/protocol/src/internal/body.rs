@@ -15,7 +15,7 @@ use crate::messages::{ByteBuf, ByteBufMut, Decodable, Encodable, HeaderVersion, 
 use crate::record_batch::varint;
 use anyhow::Context;
 use bytes::{Buf, BufMut, Bytes};
-use postcard::experimental::serialized_size;
+use postcard::serialized_size;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::io::Write;
 
@@ -26,10 +26,12 @@ macro_rules! internal_message {
         impl $message {
             fn write(&self, out: &mut dyn Write) -> anyhow::Result<()> {
                 $(out.write_all(&self.$error_code.to_be_bytes())?;)?
+                let body = postcard::to_vec(self)?;
                 let mut length = Vec::new();
-                varint::put_unsigned(&mut length, u32::try_from(serialized_size(self)? + 1)?);
+                varint::put_unsigned(&mut length, u32::try_from(body.len() + 1)?);
                 out.write_all(&length)?;
-                Ok(postcard::to_io(self, out)?.write_all(&[NO_TAGGED_FIELDS])?)
+                out.write_all(&body)?;
+                Ok(out.write_all(&[NO_TAGGED_FIELDS])?)
             }
             fn read(message: &mut &[u8]) -> anyhow::Result<Self> {
                 $(let $error_code = message.try_get_i16()?;)?

@@ -25,7 +25,7 @@ impl CleanShutdownProof {
             request.previous_broker_epoch = self.broker_epoch.0;
             return;
         }
-        let field = postcard::to_stdvec(self).expect("writing to memory does not fail");
+        let field = postcard::to_vec(self).expect("writing to memory does not fail");
         request.unknown_tagged_fields.insert(TAG, field.into());
     }
 
@@ -34,8 +34,7 @@ impl CleanShutdownProof {
     pub fn from_request(request: &BrokerRegistrationRequest) -> Option<Self> {
         let Some(field) = request.unknown_tagged_fields.get(&TAG) else {
             let broker_epoch = BrokerEpoch(request.previous_broker_epoch);
-            return Some(Self { broker_epoch, corrupt_logs: Vec::new() })
-                .filter(|_| broker_epoch != BrokerEpoch::UNKNOWN);
+            return (broker_epoch != BrokerEpoch::UNKNOWN).then_some(Self { broker_epoch, corrupt_logs: Vec::new() });
         };
         // The guard does not see this list, whose entries take 16 times more memory than the shortest encoding.
         let ((_, logs), _) = postcard::take_from_bytes::<(BrokerEpoch, usize)>(field).ok()?;

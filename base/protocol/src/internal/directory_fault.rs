@@ -22,7 +22,7 @@ pub enum DirectoryFault {
 impl DirectoryFault {
     /// Adds the fault to the description of its directory.
     pub fn add_to(self, directory: DescribeLogDirsResult) -> DescribeLogDirsResult {
-        let bytes = postcard::to_extend(&self, Vec::new()).expect("an enum without fields can be serialized");
+        let bytes = postcard::to_vec(&self).expect("an enum without fields can be serialized");
         directory.with_unknown_tagged_field(TAG, bytes.into())
     }
 

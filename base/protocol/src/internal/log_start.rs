@@ -63,7 +63,7 @@ impl LogStart {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(self, Vec::new()).expect("integers can be serialized")
+        postcard::to_vec(self).expect("integers can be serialized")
     }
 }
 

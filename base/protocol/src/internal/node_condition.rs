@@ -67,7 +67,7 @@ impl NodeCondition {
 
     /// Adds all conditions of a node to its response.
     pub fn add_to(response: DescribeLogDirsResponse, conditions: &[Self]) -> DescribeLogDirsResponse {
-        let bytes = postcard::to_extend(conditions, Vec::new()).expect("enums and strings can be serialized");
+        let bytes = postcard::to_vec(conditions).expect("enums and strings can be serialized");
         response.with_unknown_tagged_field(TAG, bytes.into())
     }
 

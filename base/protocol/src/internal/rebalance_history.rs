@@ -59,7 +59,7 @@ impl RebalanceHistory {
 
     /// Returns the value of the field.
     pub fn encode(&self) -> Bytes {
-        postcard::to_extend(self, Vec::new()).expect("integers and strings can be serialized").into()
+        postcard::to_vec(self).expect("integers and strings can be serialized").into()
     }
 
     /// Reads the field, if a group has one and it is well-formed.

@@ -48,8 +48,8 @@ pub struct RestoreReport {
 impl RemoteTierReport {
     /// Adds the report to the description of its replica.
     pub fn add_to(&self, replica: DescribeLogDirsPartition) -> DescribeLogDirsPartition {
-        let bytes = postcard::to_extend(self, Vec::new()).expect("integers and strings can be serialized");
-        let restore = postcard::to_extend(&self.restore, Vec::new()).expect("integers can be serialized");
+        let bytes = postcard::to_vec(self).expect("integers and strings can be serialized");
+        let restore = postcard::to_vec(&self.restore).expect("integers can be serialized");
         replica.with_unknown_tagged_field(TAG, bytes.into()).with_unknown_tagged_field(RESTORE_TAG, restore.into())
     }
 

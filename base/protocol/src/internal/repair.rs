@@ -91,7 +91,7 @@ pub struct DamageReport {
 impl DamageReport {
     /// Adds the report to the description of its replica.
     pub fn add_to(&self, replica: DescribeLogDirsPartition) -> DescribeLogDirsPartition {
-        let bytes = postcard::to_extend(self, Vec::new()).expect("integers can be serialized");
+        let bytes = postcard::to_vec(self).expect("integers can be serialized");
         replica.with_unknown_tagged_field(TAG, bytes.into())
     }
 

@@ -44,7 +44,7 @@ async fn mixed_scenario(noise: bool) -> Vec<(u64, u64)> {
                 }
             });
         }
-        for number in 0.. {
+        for number in 0..u64::MAX {
             time::sleep(ms(rand::range(1..30))).await;
             let Ok(Ok(mut stream)) = time::timeout(ms(200), connect()).await else { continue };
             let body = vec![number as u8; rand::range(1..5_000) as usize];

@@ -362,5 +362,5 @@ impl SealedSegment {
 
 /// Serializes a frame's payload.
 pub fn encode(frame: &LogFrame) -> Vec<u8> {
-    postcard::to_stdvec(frame).expect("postcard can encode openraft's types")
+    postcard::to_vec(frame).expect("postcard can encode openraft's types")
 }

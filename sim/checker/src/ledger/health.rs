@@ -493,6 +493,17 @@ mod tests {
     use storage::event::AppendOrigin;
 
     #[test]
+    fn restarted_isr_member_delays_commits_until_it_has_registered() {
+        let fixture = Fixture::default().cluster().record(in_sync(&[1, 2])).lead(1, 0, 0);
+        let fixture = fixture.high_watermark(1, 0, 0, &[1, 2], &[1, 2]).wait(5);
+        assert!(fixture.ledger.availability().committing_since(orders()) <= fixture.ledger.now);
+
+        let fixture = fixture.inject(ClusterEvent::Crashed { broker: 2, power: false });
+        let ledger = fixture.inject(ClusterEvent::Started { broker: 2 }).wait(1).ledger;
+        assert_eq!(ledger.availability().committing_since(orders()), SimTime::NEVER);
+    }
+
+    #[test]
     fn follower_outside_isr_delays_commits_only_while_it_is_disturbed_and_has_caught_up() {
         let is_committing = |link, fetch_offset, silent_seconds| {
             let fixture = Fixture::default().cluster().record(in_sync(&[1, 2]));

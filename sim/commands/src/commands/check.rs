@@ -285,7 +285,7 @@ impl CheckArgs {
             }),
             kafka: self.kafka,
             library: library.transpose().map_err(CliError::usage)?,
-            accept: self.accept.chunks_exact(2).map(|pair| waiver(&pair[0], &pair[1])).collect(),
+            accept: self.accept.as_chunks::<2>().0.iter().map(|pair| waiver(&pair[0], &pair[1])).collect(),
             outage_max: self.max_outage.map(|time| time.0),
             simulates_everything: self.no_reduction,
         })

@@ -28,9 +28,9 @@ jobs:
       - name: Check that gregor's source is known
         if: env.SOURCE_REPOSITORY == '' || env.SOURCE_COMMIT == ''
         run: echo "::error::Set SOURCE_REPOSITORY and SOURCE_COMMIT in .github/workflows/gregor.yml" && exit 1
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - name: Check out gregor
-        uses: actions/checkout@v5
+        uses: actions/checkout@v7
         with:
           repository: ${{ env.SOURCE_REPOSITORY }}
           ref: ${{ env.SOURCE_COMMIT }}
@@ -49,7 +49,7 @@ jobs:
       # Each failed run has a directory with a report.html, which `gregor sim replay` repeats on your machine.
       - name: Upload the reports
         if: ${{ !cancelled() }}
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: gregor-runs
           path: |

@@ -10,7 +10,7 @@ use analysis::report::{
     text::{escape_markdown, wrap},
 };
 use history::outcomes::OutcomeName;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 /// The first line of the Markdown, by which a CI job finds its earlier comment.
 const MARKER: &str = "<!-- gregor sim check -->";
@@ -141,7 +141,7 @@ impl Page {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     title { (self.status) ": " (self.subject) }
-                    style { (PreEscaped(include_str!("page.css"))) }
+                    style { (Html::from_already_escaped(include_str!("page.css").to_owned())) }
                 }
                 body {
                     header { b { "gregor" } (self.subject) }
@@ -224,7 +224,7 @@ impl Block {
         }
     }
 
-    fn html(&self) -> Markup {
+    fn html(&self) -> Html {
         match self {
             Self::Paragraph(text) => html! { p { (html_prose(text)) } },
             Self::List(items) => html! {
@@ -296,7 +296,7 @@ impl Cell {
         }
     }
 
-    fn html(&self) -> Markup {
+    fn html(&self) -> Html {
         match self {
             Self::Text(text) => html! { td { (html_prose(text)) } },
             Self::Code(text) => html! { td { code { (text) } } },
@@ -339,7 +339,7 @@ fn markdown_prose(text: &str) -> String {
     text.split_inclusive(' ').map(split_code).map(|(code, rest)| code_span(code) + &escape_markdown(rest)).collect()
 }
 
-fn html_prose(text: &str) -> Markup {
+fn html_prose(text: &str) -> Html {
     html! {
         @for (setting, rest) in text.split_inclusive(' ').map(split_code) {
             @if !setting.is_empty() { code { (setting) } }

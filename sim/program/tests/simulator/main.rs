@@ -19,7 +19,8 @@ mod trace;
 /// Returns the path of `gregor-sim`. The shell of `.cargo/rustc` drops Cargo's variable, whose name has a hyphen.
 fn program() -> std::path::PathBuf {
     let tests = std::env::current_exe().expect("the test program has a path");
-    tests.parent().expect("the test program is in the directory deps").with_file_name("gregor-sim")
+    let mut candidates = tests.ancestors().map(|directory| directory.join("gregor-sim"));
+    candidates.find(|path| path.is_file()).expect("Cargo builds the test program below the directory of gregor-sim")
 }
 
 /// Returns the path of `gregor`, which is beside `gregor-sim`. It belongs to another package.

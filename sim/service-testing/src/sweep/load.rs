@@ -18,7 +18,7 @@ pub struct HostLoad {
 
 impl HostLoad {
     pub fn new() -> Self {
-        let mut system = System::new();
+        let mut system = System::new().expect("sysinfo supports every system for which gregor compiles");
         system.refresh_cpu_usage();
         Self { system, sampled_at: time::now() }
     }
@@ -33,7 +33,7 @@ impl HostLoad {
         self.system.refresh_cpu_usage();
         self.system.refresh_memory();
         // A container may have fewer cores and less memory than its host.
-        let busy_cores = self.system.cpus().iter().map(|cpu| cpu.cpu_usage() / 100.0).sum::<f32>();
+        let busy_cores = self.system.cpus().iter().map(|cpu| cpu.usage() / 100.0).sum::<f32>();
         let available = self.system.available_memory();
         let limits = self.system.cgroup_limits();
         let free_bytes = limits.map_or(available, |it| available.min(it.total_memory.saturating_sub(it.rss)));

@@ -1,7 +1,11 @@
 //! Pure. JSON as one line without spaces between its tokens, or indented.
 
+use regex::Regex;
 use serde_json::{Deserializer, Value};
-use std::io::{self, Write};
+use std::{
+    io::{self, Write},
+    sync::LazyLock,
+};
 
 /// The zero byte and the schema's id, which precede the payload.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -115,9 +119,11 @@ fn escaped_symbol(text: &str) -> Option<char> {
     char::decode_utf16((0..2).map_while(unit)).next()?.ok()
 }
 
-/// Uses the standard library's table. That would escape a combining mark at the start of a text, so a letter precedes it.
+/// Returns false for a character that a reader could not see, and for those that JSON must escape.
 fn is_printable(symbol: char) -> bool {
-    String::from_iter(['a', symbol]).escape_debug().count() == 2
+    static PRINTABLE: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#"[ [^\p{Other}\p{Separator}"\\]]"#).expect("the pattern is valid"));
+    PRINTABLE.is_match(symbol.encode_utf8(&mut [0; 4]))
 }
 
 #[cfg(test)]

@@ -34,7 +34,8 @@ const DEFAULT_PORT: &str = "9092";
 #[allow(missing_docs, reason = "see above")]
 pub struct BootstrapArgs {
     /// Bootstrap servers (default: --command-config, the local cluster in the directory GREGOR_CLUSTER_DIR,
-    /// KAFKA_BOOTSTRAP_SERVERS, the current profile, the cluster in gregor-data/cluster here or above, localhost:9092)
+    /// GREGOR_COMMAND_CONFIG, KAFKA_BOOTSTRAP_SERVERS, the current profile, the cluster in gregor-data/cluster here or
+    /// above, localhost:9092)
     #[arg(long, short, env = OWN_VARIABLE, value_name = "HOST:PORT,..", global = true)]
     #[arg(visible_alias = "bootstrap-server", alias = "bootstrap-servers", help_heading = CONNECTION_OPTIONS)]
     pub(super) bootstrap: Option<String>,

@@ -153,7 +153,8 @@ async fn supervise(dir: &Path) -> Result<(), CliError> {
 /// Opens the cluster each time, because it may get another broker.
 async fn watch_status(dir: &Path, format: OutputFormat, interval: Duration) -> Result<(), CliError> {
     loop {
-        status::run(&LocalCluster::open(dir)?, format).await?;
+        // The watch goes on whether the cluster is healthy or not.
+        let _ = status::run(&LocalCluster::open(dir)?, format).await?;
         runtime::time::sleep(interval).await;
         println!();
     }

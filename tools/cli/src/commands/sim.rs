@@ -13,7 +13,7 @@ use std::process::ExitCode;
          (BUG)\n  2    the command line or a file is invalid, or a service does not work without faults\n  3    a run \
          was not deterministic\n  5    there is no failure to shrink or pin, or it did not reproduce\n  7    Kafka \
          could do worse than a run did (INCONCLUSIVE), the time limit expired, or no fault struck a service\n  8    a \
-         run's process died or reached its time limit (ERROR)"
+         run's process died or reached its time limit (ERROR)\n  130  it was interrupted"
 )]
 pub struct SimArgs {
     #[command(flatten)]

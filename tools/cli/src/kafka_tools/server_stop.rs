@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
     process::ExitCode,
 };
-use sysinfo::{Process, ProcessRefreshKind, RefreshKind, Signal, System, UpdateKind::Always};
+use sysinfo::{Process, ProcessRefreshKind, ProcessesToUpdate, Signal, UpdateKind::Always};
 
 pub const TOOL: Tool = Tool {
     name: "kafka-server-stop",
@@ -37,7 +37,7 @@ fn run(options: &ToolOptions) -> Result<ExitCode, CliError> {
     let current_exe = supervisor::program()?;
     let details = ProcessRefreshKind::nothing().with_user(Always).with_exe(Always).with_cmd(Always).with_cwd(Always);
     let details = details.with_environ(Always);
-    let system = System::new_with_specifics(RefreshKind::nothing().with_processes(details.without_tasks()));
+    let system = supervisor::processes_with(ProcessesToUpdate::All, details);
     let mut stopped = 0;
     for process in system.processes().values().filter(|process| supervisor::shares_pid_namespace(process)) {
         let Some(config) = server_config(process, &current_exe) else { continue };

@@ -21,7 +21,7 @@ use administration::{
 use client::{ErrorCode, Offset, PartitionIndex};
 use collections::SortedSet;
 use futures_util::future::BoxFuture;
-use maud::{Markup, html};
+use maud::{Html, html};
 use runtime::time;
 
 /// The most partitions that a preview lists.
@@ -130,7 +130,7 @@ impl Action for Reset {
         shell::command("group reset-offsets", &self.group, &options, &console.options.command_arguments)
     }
 
-    fn preview<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<Markup, String>> {
+    fn preview<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<Html, String>> {
         Box::pin(async {
             let service = ConsumerGroupService::new(console.monitor.client_options(), TIMEOUT);
             let (kind, plan) = self.plan(&service).await.map_err(describe)?;
@@ -157,7 +157,7 @@ impl Action for Reset {
     }
 }
 
-fn row(kind: GroupKind, reset: &PartitionReset) -> Markup {
+fn row(kind: GroupKind, reset: &PartitionReset) -> Html {
     html! {
         tr {
             td.name { (reset.partition) }

@@ -17,7 +17,7 @@ use administration::{
 };
 use client::{Bytes, Cluster, PartitionIndex, Producer, ProducerOptions, ProducerRecord, RecordHeader};
 use futures_util::future::BoxFuture;
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::record_batch::partition_for_key;
 use runtime::task;
 use std::{sync::OnceLock, time::Duration};
@@ -214,7 +214,7 @@ impl Action for Produce {
         }
     }
 
-    fn preview<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<Markup, String>> {
+    fn preview<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<Html, String>> {
         Box::pin(async {
             let encoded = self.encode(console).await?;
             Ok(html! {

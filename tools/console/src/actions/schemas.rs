@@ -16,7 +16,7 @@ use administration::{
 };
 use collections::SortedMap;
 use futures_util::future::BoxFuture;
-use maud::{Markup, html};
+use maud::{Html, html};
 use runtime::task;
 use schemas::Format;
 use std::path::{Path, PathBuf};
@@ -77,7 +77,7 @@ fn register_form(console: &Console, cluster: &ClusterSnapshot, given: &Parameter
     Ok(ActionForm::new(format!("Register a new version of {subject}"), "Register", body))
 }
 
-fn schema_fields(chosen: Format, text: &str, references: &[String]) -> Markup {
+fn schema_fields(chosen: Format, text: &str, references: &[String]) -> Html {
     html! {
         (field("Format", html! {
             select name="format" {
@@ -147,7 +147,7 @@ impl Action for Register {
         format!("{} {file}", command(console, "schema register", &self.subject, &options))
     }
 
-    fn preview<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<Markup, String>> {
+    fn preview<'a>(&'a self, console: &'a Console) -> BoxFuture<'a, Result<Html, String>> {
         Box::pin(async move {
             let action = self.clone();
             let verdicts = with_registry(console, move |registry| action.proposal(registry)?.check(registry)).await;

@@ -7,9 +7,8 @@ use super::{
     widgets::{self, Tone, badge, table},
 };
 use crate::shell;
-use axum::response::Html;
 use client::{ClientError, ErrorCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::{
     acl::{ANY, AclBinding, AclPermission, PatternType},
     messages::DescribeAclsRequest,
@@ -43,7 +42,7 @@ async fn describe(visit: &Visit) -> Result<Option<Vec<AclBinding>>, String> {
     Ok(Some(acls))
 }
 
-pub(crate) async fn list(visit: Visit) -> Html<String> {
+pub(crate) async fn list(visit: Visit) -> Html {
     let described = Box::pin(describe(&visit)).await;
     let subtitle = html! { @if let Ok(Some(acls)) = &described { (counted(acls.len(), "ACL")) } };
     let content = html! {
@@ -57,7 +56,7 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
     visit.page("ACLs", "ACLs", content)
 }
 
-fn card(visit: &Visit, mut acls: Vec<AclBinding>) -> Markup {
+fn card(visit: &Visit, mut acls: Vec<AclBinding>) -> Html {
     let listing = Listing::new("/acls", &visit.given, "");
     acls.retain(|acl| listing.matches(&acl.principal) || listing.matches(&acl.resource_name));
     let (rows, pager) = listing.page(&acls);
@@ -80,7 +79,7 @@ fn card(visit: &Visit, mut acls: Vec<AclBinding>) -> Markup {
     }
 }
 
-fn row(acl: &AclBinding) -> Markup {
+fn row(acl: &AclBinding) -> Html {
     let tone = if acl.permission == AclPermission::Allow { Tone::Good } else { Tone::Bad };
     html! {
         tr {

@@ -11,16 +11,15 @@ use crate::{
     parameters::url,
     shell,
 };
-use axum::response::Html;
 use client::BrokerId;
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
 pub(super) fn broker_url(id: i32) -> String {
     url("/broker", &[("id", &id.to_string())])
 }
 
-pub(crate) async fn configuration(visit: Visit) -> Html<String> {
+pub(crate) async fn configuration(visit: Visit) -> Html {
     let id = visit.given.number::<i32>("id").ok().flatten();
     let entries = match id {
         Some(id) => Box::pin(configs::describe_broker(&visit.console.brokers, &visit.cluster, BrokerId(id))).await,
@@ -42,7 +41,7 @@ pub(crate) async fn configuration(visit: Visit) -> Html<String> {
     visit.page("Overview", "Broker configuration", content)
 }
 
-fn keys(visit: &Visit, mut entries: Vec<DescribeConfigsResourceResult>) -> Markup {
+fn keys(visit: &Visit, mut entries: Vec<DescribeConfigsResourceResult>) -> Html {
     let listing = Listing::new("/broker", &visit.given, "");
     let id = visit.given.text("id").trim();
     entries.retain(|entry| listing.matches(&entry.name));
@@ -64,7 +63,7 @@ fn keys(visit: &Visit, mut entries: Vec<DescribeConfigsResourceResult>) -> Marku
     }
 }
 
-fn row(entry: &DescribeConfigsResourceResult) -> Markup {
+fn row(entry: &DescribeConfigsResourceResult) -> Html {
     html! {
         tr.overridden[BROKER_SOURCES.contains(&entry.config_source)] {
             td.name { code { (entry.name.as_str()) } }
@@ -95,6 +94,9 @@ mod tests {
     #[test]
     fn row_hides_secret_even_if_broker_sends_it() {
         let entry = DescribeConfigsResourceResult::default().with_value(Some("hunter2".into()));
-        assert!(row(&entry).0.contains("hunter2") && !row(&entry.with_is_sensitive(true)).0.contains("hunter2"));
+        assert!(
+            row(&entry).into_string().contains("hunter2")
+                && !row(&entry.with_is_sensitive(true)).into_string().contains("hunter2")
+        );
     }
 }

@@ -1,12 +1,12 @@
 //! Pure. The value of a configuration key, and beside it what a number of milliseconds or bytes amounts to.
 
 use super::format::{self, counted};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The name of each unit of time, and its milliseconds.
 const TIME_UNITS: [(&str, i64); 4] = [("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1_000)];
 
-pub(super) fn config_value(key: &str, value: &str) -> Markup {
+pub(super) fn config_value(key: &str, value: &str) -> Html {
     html! { code { (value) } @if let Some(text) = meaning(key, value) { " " span.muted.meaning { (text) } } }
 }
 

@@ -16,7 +16,7 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::io;
 
 /// Why an export does not have all matches.
@@ -40,7 +40,7 @@ pub(super) fn address(search: &Parameters, may_omit: bool) -> String {
 }
 
 /// Shows what was wrong with the last export of this page's search, until the page is loaded again.
-pub(super) fn problem(visit: &Visit) -> Markup {
+pub(super) fn problem(visit: &Visit) -> Html {
     let own_address = address(&visit.given, false);
     let mut last = visit.console.export_problem.lock();
     last.take_if(|problem| problem.address == own_address && !visit.given.has("refresh"));

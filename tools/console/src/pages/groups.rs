@@ -9,13 +9,12 @@ use super::{
 };
 use crate::{configs, history::LagTrend, parameters::url, rebalances, shell, snapshot::GroupStatus};
 use administration::consumer_groups::{PartitionLag, by_topic};
-use axum::response::Html;
 use client::{
     PartitionName,
     admin::{GroupDescription, GroupState, GroupType, RebalanceHistory, RebalanceSummary},
 };
 use collections::SortedSet;
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::wording::{capitalized, comma_list, seconds};
 use std::{cmp::Reverse, time::Duration};
 
@@ -28,7 +27,7 @@ pub(crate) fn group_url(name: &str) -> String {
     url("/group", &[("name", name)])
 }
 
-pub(crate) async fn list(visit: Visit) -> Html<String> {
+pub(crate) async fn list(visit: Visit) -> Html {
     let listing = Listing::new("/groups", &visit.given, "lag");
     let snapshot = visit.console.monitor.groups();
     let mut groups: Vec<_> = snapshot.groups.iter().filter(|(name, _)| listing.matches(name)).collect();
@@ -70,7 +69,7 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
 }
 
 /// Explains what it means that a group is ahead of the log.
-pub(super) fn ahead_of_log(name: &str, group: &GroupStatus) -> Markup {
+pub(super) fn ahead_of_log(name: &str, group: &GroupStatus) -> Html {
     html! {
         "The group " a href=(group_url(name)) { (name) }
         @if group.is_share_group() { " starts" } @else { " has committed" } " beyond the end of the log in "
@@ -82,7 +81,7 @@ fn members(group: &GroupStatus) -> Option<usize> {
     group.description.as_ref().map(|described| described.members.len())
 }
 
-fn state_badge(group: &GroupStatus) -> Markup {
+fn state_badge(group: &GroupStatus) -> Html {
     match group.description.as_ref().filter(|_| group.error.is_none()).map(|described| &described.state) {
         None => badge(Tone::Bad, "Unknown"),
         Some(_) if group.ahead > 0 => badge(Tone::Warning, "Ahead of the log"),
@@ -97,7 +96,7 @@ fn behind_by(visit: &Visit, name: &str, group: &GroupStatus) -> String {
     known(if group.lag == Some(0) && group.ahead == 0 { Some(Duration::ZERO) } else { oldest() }.map(format::duration))
 }
 
-pub(super) fn trend(visit: &Visit, group: &str) -> Markup {
+pub(super) fn trend(visit: &Visit, group: &str) -> Html {
     let history = visit.console.monitor.history.lock();
     html! {
         span.trend {
@@ -112,7 +111,7 @@ pub(super) fn trend(visit: &Visit, group: &str) -> Markup {
     }
 }
 
-fn group_row(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
+fn group_row(visit: &Visit, name: &str, group: &GroupStatus) -> Html {
     let topics: SortedSet<&str> = group.partitions.iter().map(|row| &*row.partition.topic).collect();
     let is_streams_group =
         group.description.as_ref().is_some_and(|described| described.group_type == GroupType::Streams);
@@ -136,7 +135,7 @@ fn group_row(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
     }
 }
 
-fn open_transactions(visit: &Visit, is_relevant: impl Fn(&PartitionName) -> bool) -> Markup {
+fn open_transactions(visit: &Visit, is_relevant: impl Fn(&PartitionName) -> bool) -> Html {
     let backlog = visit.console.monitor.backlog();
     let lines: Vec<&String> =
         backlog.transactions.iter().filter(|(tp, _)| is_relevant(tp)).map(|(_, line)| line).collect();
@@ -149,7 +148,7 @@ fn open_transactions(visit: &Visit, is_relevant: impl Fn(&PartitionName) -> bool
     }
 }
 
-pub(crate) async fn details(visit: Visit) -> Html<String> {
+pub(crate) async fn details(visit: Visit) -> Html {
     let name = visit.given.text("name");
     let snapshot = visit.console.monitor.groups();
     let back = html! { a href="/groups" { "All groups" } };
@@ -225,8 +224,8 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
 }
 
 /// Shows when and why the group has rebalanced, and whom it waited for.
-async fn rebalance_card(visit: &Visit, name: &str, group: &GroupDescription) -> Markup {
-    let failure = |message: Markup| card("Rebalances", html! {}, message);
+async fn rebalance_card(visit: &Visit, name: &str, group: &GroupDescription) -> Html {
+    let failure = |message: Html| card("Rebalances", html! {}, message);
     let history = match rebalances::describe(&visit.console.brokers, &visit.cluster, name, group).await {
         Ok(Some(history)) => history,
         Ok(None) => return failure(html! { p.empty { (widgets::sentence(RebalanceHistory::UNAVAILABLE)) } }),
@@ -251,7 +250,7 @@ async fn rebalance_card(visit: &Visit, name: &str, group: &GroupDescription) -> 
     card("Rebalances", html! { "Since " (date(history.since.0)) " " (format::clock(history.since.0)) }, content)
 }
 
-fn rebalance_row(rebalance: &RebalanceSummary) -> Markup {
+fn rebalance_row(rebalance: &RebalanceSummary) -> Html {
     let clauses = rebalance.clauses();
     html! {
         tr {
@@ -270,7 +269,7 @@ fn rebalance_row(rebalance: &RebalanceSummary) -> Markup {
 }
 
 /// Shows the configuration that decides what becomes of a share group's records.
-async fn delivery_card(visit: &Visit, name: &str) -> Markup {
+async fn delivery_card(visit: &Visit, name: &str) -> Html {
     const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
     const KEYS: [(&str, &str); 5] = [
         ("Lock duration in ms", "share.record.lock.duration.ms"),
@@ -309,7 +308,7 @@ async fn delivery_card(visit: &Visit, name: &str) -> Markup {
     card("Delivery", html! {}, content)
 }
 
-fn tiles(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
+fn tiles(visit: &Visit, name: &str, group: &GroupStatus) -> Html {
     let described = |text: fn(&GroupDescription) -> String| known(group.description.as_ref().map(text));
     let coordinator = described(|it| format!("Broker {}", it.coordinator));
     let assignor =
@@ -329,7 +328,7 @@ fn tiles(visit: &Visit, name: &str, group: &GroupStatus) -> Markup {
     }
 }
 
-fn partition_row(visit: &Visit, name: &str, group: &GroupStatus, row: &PartitionLag) -> Markup {
+fn partition_row(visit: &Visit, name: &str, group: &GroupStatus, row: &PartitionLag) -> Html {
     let tp = &row.partition;
     let committed = row.offset();
     let sharing =
@@ -368,13 +367,13 @@ fn partition_row(visit: &Visit, name: &str, group: &GroupStatus, row: &Partition
     }
 }
 
-fn task_line(role: &str, tasks: &[String]) -> Markup {
+fn task_line(role: &str, tasks: &[String]) -> Html {
     html! {
         @if !tasks.is_empty() { div.muted { (role) " tasks: " (tasks.join(", ")) } }
     }
 }
 
-fn member_table(group: &GroupDescription) -> Markup {
+fn member_table(group: &GroupDescription) -> Html {
     let rows = html! {
         @for member in group.members.iter().take(ROWS_MAX) {
             tr {

@@ -1,18 +1,18 @@
 //! Pure. Colours for the text of a schema, which is JSON or a `.proto` file, and for a diff.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// A longer text stays plain, because its markup would be many times as large.
 const HIGHLIGHTED_BYTES_MAX: usize = 256 << 10;
 const KEYWORDS: &str = "true false null syntax package import public option message enum oneof map repeated optional \
                         required reserved extend extensions service rpc returns stream";
 
-pub(super) fn schema(text: &str) -> Markup {
+pub(super) fn schema(text: &str) -> Html {
     let tokens = if text.len() > HIGHLIGHTED_BYTES_MAX { vec![(text, None)] } else { tokens(text) };
     block(tokens)
 }
 
-pub(super) fn diff(text: &str) -> Markup {
+pub(super) fn diff(text: &str) -> Html {
     let class = |line: &str| match line.chars().next() {
         Some('+') => Some("code-added"),
         Some('-') => Some("code-removed"),
@@ -26,7 +26,7 @@ pub(super) fn diff(text: &str) -> Markup {
 /// A piece of text, and its class in the style sheet.
 type Token<'a> = (&'a str, Option<&'static str>);
 
-fn block(tokens: Vec<Token<'_>>) -> Markup {
+fn block(tokens: Vec<Token<'_>>) -> Html {
     html! {
         pre tabindex="0" {
             @for (text, style) in tokens {
@@ -84,6 +84,8 @@ mod tests {
         for text in ["é /* open", "'open\\", "message A {} // é\n/"] {
             assert_eq!(tokens(text).into_iter().map(|(token, _)| token).collect::<String>(), text);
         }
-        assert!(schema(r#"{"a": "\"<b>"}"#).0.contains(r#""code-string">&quot;\&quot;&lt;b&gt;&quot;</span>"#));
+        assert!(
+            schema(r#"{"a": "\"<b>"}"#).into_string().contains(r#""code-string">&quot;\&quot;&lt;b&gt;&quot;</span>"#)
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{format::number, widgets};
 use crate::parameters::Parameters;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const PAGE_ROWS: usize = 100;
 
@@ -30,7 +30,7 @@ impl<'a> Listing<'a> {
     }
 
     /// Says why the list is empty.
-    pub(super) fn empty(&self, noun: &str, is_known: bool) -> Markup {
+    pub(super) fn empty(&self, noun: &str, is_known: bool) -> Html {
         widgets::empty(&match (is_known, self.is_filtered()) {
             (false, _) => format!("The {noun}s are not known yet."),
             (true, true) => format!("No {noun} matches the filter."),
@@ -39,7 +39,7 @@ impl<'a> Listing<'a> {
     }
 
     /// Returns the form that filters the list as the user types, with further controls.
-    pub(super) fn filter_form(&self, label: &str, more: Markup) -> Markup {
+    pub(super) fn filter_form(&self, label: &str, more: Html) -> Html {
         html! {
             form.filter action=(self.path) data-filter {
                 input type="search" name="filter" value=(self.given.text("filter")) placeholder=(label)
@@ -51,7 +51,7 @@ impl<'a> Listing<'a> {
     }
 
     /// Returns the heading of a column by which the list can be sorted. Only names are sorted in ascending order.
-    pub(super) fn heading(&self, class: &str, key: &str, label: &str) -> Markup {
+    pub(super) fn heading(&self, class: &str, key: &str, label: &str) -> Html {
         let order = (self.sort == key).then_some(if key == "name" { "ascending" } else { "descending" });
         html! {
             th class=(class) aria-sort=[order] {
@@ -61,7 +61,7 @@ impl<'a> Listing<'a> {
     }
 
     /// Returns the rows of the current page, and the links to its neighbours.
-    pub(super) fn page<'r, T>(&self, rows: &'r [T]) -> (&'r [T], Markup) {
+    pub(super) fn page<'r, T>(&self, rows: &'r [T]) -> (&'r [T], Html) {
         let pages = rows.len().div_ceil(PAGE_ROWS).max(1);
         let page = self.given.number("page").ok().flatten().unwrap_or(1).clamp(1, pages);
         let shown = (page - 1) * PAGE_ROWS..rows.len().min(page * PAGE_ROWS);

@@ -15,10 +15,10 @@ use administration::records::FieldFilter;
 use axum::{
     body::Body,
     http::header,
-    response::{Html, IntoResponse, Response},
+    response::{IntoResponse, Response},
 };
 use futures_util::stream;
-use maud::{Markup, html};
+use maud::{Html, html};
 use runtime::{
     sync::{OwnedSemaphorePermit, mpsc},
     task, time,
@@ -34,7 +34,7 @@ const LARGEST_MAX: usize = 15;
 const FILTER_EXAMPLE: &str = r#".value.status == "FAILED" and .value.total > 100"#;
 const COLUMNS_EXAMPLE: &str = ".value.status, .value.total";
 
-pub(crate) async fn page(visit: Visit) -> Html<String> {
+pub(crate) async fn page(visit: Visit) -> Html {
     let given = &visit.given;
     let topic = visit.given.text("topic").trim();
     let may_produce = visit.cluster.topic(topic).is_ok_and(|topic| !topic.is_internal);
@@ -66,7 +66,7 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
     visit.page("Messages", "Messages", content)
 }
 
-fn form(visit: &Visit) -> Markup {
+fn form(visit: &Visit) -> Html {
     let given = &visit.given;
     let starts = [
         ("newest", "Newest"),
@@ -128,7 +128,7 @@ fn form(visit: &Visit) -> Markup {
     }
 }
 
-fn largest_topics(visit: &Visit) -> Markup {
+fn largest_topics(visit: &Visit) -> Html {
     let mut topics: Vec<_> = visit.cluster.topics.iter().filter(|(_, topic)| !topic.is_internal).collect();
     topics.sort_by_cached_key(|(_, topic)| Reverse(topic.records));
     let rows = html! {
@@ -146,7 +146,7 @@ fn largest_topics(visit: &Visit) -> Markup {
     widgets::card("Topics with the most records", html! {}, content)
 }
 
-fn results(visit: &Visit, query: &SearchQuery) -> Markup {
+fn results(visit: &Visit, query: &SearchQuery) -> Html {
     let given = &visit.given;
     let is_live = query.start == ScanStart::Live;
     let events = given.url("/messages/stream", &[]);
@@ -186,7 +186,7 @@ fn results(visit: &Visit, query: &SearchQuery) -> Markup {
 }
 
 /// Returns the links to other pages of records. The script shows those that apply once the search has ended.
-fn pager(given: &Parameters, query: &SearchQuery) -> Markup {
+fn pager(given: &Parameters, query: &SearchQuery) -> Html {
     let larger = LIMITS.into_iter().find(|limit| *limit > query.limit);
     let first = given.url("/messages", &[("after", ""), ("listed", "")]);
     html! {
@@ -249,7 +249,7 @@ pub(crate) async fn stream(visit: Visit) -> Response {
             drop(permit);
         }),
         Err(reason) => {
-            event(&json!({"status": "Not started", "notices": widgets::error(&reason).0, "hits": [], "done": true}))
+            event(&json!({"status": "Not started", "notices": widgets::error(&reason).into_string(), "hits": [], "done": true}))
                 .into()
         }
     };
@@ -264,7 +264,8 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
     let mut is_first = true;
     loop {
         let next = scan.next().await;
-        let summarize = |record: &_| record::summary(record, &mut scan.decoder, query, scan.may_be_uncommitted).0;
+        let summarize =
+            |record: &_| record::summary(record, &mut scan.decoder, query, scan.may_be_uncommitted).into_string();
         if let Some((cursor, batch)) = next.as_ref().filter(|(_, batch)| !batch.is_empty())
             && ranking.offer(*cursor, scan.round, batch, summarize)
         {
@@ -280,7 +281,7 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
             "more": ranking.has_more(), "next": next_address,
             "status": status(query, &scan, &ranking, next.is_none().then(|| started_at.elapsed())),
             "found": found(query, &scan, ranking.count()),
-            "notices": notices(&visit.given, &scan).0,
+            "notices": notices(&visit.given, &scan).into_string(),
         });
         if chunks.send(Ok(event(&data).into())).await.is_err() || next.is_none() {
             return;
@@ -290,7 +291,7 @@ async fn search(visit: &Visit, query: &SearchQuery, chunks: &Chunks) {
     }
 }
 
-fn notices(given: &Parameters, scan: &Scan) -> Markup {
+fn notices(given: &Parameters, scan: &Scan) -> Html {
     html! {
         @for notice in scan.notices.lines() { div.notice.bad { (notice) } }
         @if let Some(notice) = scan.notices.recreated() { div.notice.warning { (notice) } }

@@ -9,14 +9,14 @@ use axum::{
 };
 use client::{ConsumerRecord, PartitionIndex, PartitionName};
 use collections::SortedSet;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 /// The most records of one request.
 const OFFSETS_MAX: usize = 100;
 
 /// Returns the mark of a transactional record, before its outcome is known.
-pub(super) fn mark(record: &ConsumerRecord) -> Markup {
+pub(super) fn mark(record: &ConsumerRecord) -> Html {
     let address = url("/record/outcomes", &[("topic", &record.topic), ("partition", &record.partition.to_string())]);
     html! { span.badge.neutral data-outcome=(address) data-offset=(record.offset) { "Transactional" } }
 }

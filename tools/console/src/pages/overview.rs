@@ -14,16 +14,15 @@ use crate::{
     traffic,
 };
 use administration::health::{NodeState, Severity};
-use axum::response::Html;
 use collections::SortedMap;
-use maud::{Markup, html};
+use maud::{Html, html};
 use scenario::fault::FaultKind;
 use std::cmp::Reverse;
 
 /// The most problems, topics and groups that the page lists.
 const ROWS_MAX: usize = 5;
 
-pub(crate) async fn page(visit: Visit) -> Html<String> {
+pub(crate) async fn page(visit: Visit) -> Html {
     let cluster = &visit.cluster;
     let subtitle = html! {
         @if cluster.local.is_some() { "Local cluster at " } @else { "Cluster at " }
@@ -42,7 +41,7 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
 }
 
 /// Returns the buttons that act on a whole local cluster.
-pub(super) fn cluster_buttons(visit: &Visit) -> Markup {
+pub(super) fn cluster_buttons(visit: &Visit) -> Html {
     let is_running = visit.console.traffic.report().is_running;
     let has_faults = visit.cluster.nodes.values().any(|node| matches!(node.condition, NodeCondition::Faulty(_)));
     let switch = actions::address("traffic", &[("on", if is_running { "" } else { "1" })]);
@@ -55,7 +54,7 @@ pub(super) fn cluster_buttons(visit: &Visit) -> Markup {
     }
 }
 
-fn tiles(visit: &Visit) -> Markup {
+fn tiles(visit: &Visit) -> Html {
     let topics = || visit.cluster.topics.values().filter(|topic| !topic.is_internal);
     let bytes = topics().filter_map(|topic| topic.bytes).reduce(u64::saturating_add);
     let size = bytes.map_or("in the cluster".into(), |bytes| format::bytes(bytes) + " of records");
@@ -73,7 +72,7 @@ fn tiles(visit: &Visit) -> Markup {
 }
 
 /// Shows how many of some items work.
-fn share_tile(label: &str, (part, all): (usize, usize), is_bad: bool, detail: Markup) -> Markup {
+fn share_tile(label: &str, (part, all): (usize, usize), is_bad: bool, detail: Html) -> Html {
     let tone = match (is_bad, part < all) {
         (true, _) => Tone::Bad,
         (false, true) => Tone::Warning,
@@ -82,13 +81,13 @@ fn share_tile(label: &str, (part, all): (usize, usize), is_bad: bool, detail: Ma
     tile(label, &known((all > 0).then(|| format!("{} of {}", number(part), number(all)))), tone, detail)
 }
 
-fn brokers_tile(cluster: &ClusterSnapshot) -> Markup {
+fn brokers_tile(cluster: &ClusterSnapshot) -> Html {
     let brokers = cluster.nodes.values().filter(|node| node.is_broker);
     let running = brokers.clone().filter(|node| node.condition == NodeCondition::Running).count();
     share_tile("Brokers", (running, brokers.count()), running == 0 && cluster.at > 0, html! { "running" })
 }
 
-fn quorum_tile(cluster: &ClusterSnapshot) -> Markup {
+fn quorum_tile(cluster: &ClusterSnapshot) -> Html {
     let voters = cluster.nodes.values().filter(|node| node.is_voter);
     let voting = voters.clone().filter(|node| node.takes_part()).count();
     let all = voters.count();
@@ -105,7 +104,7 @@ fn quorum_tile(cluster: &ClusterSnapshot) -> Markup {
     share_tile("Controller quorum", share, share.1 > 0 && cluster.active_controller.is_none(), detail)
 }
 
-fn partitions_tile(cluster: &ClusterSnapshot) -> Markup {
+fn partitions_tile(cluster: &ClusterSnapshot) -> Html {
     let mut all = 0;
     let mut out_of_sync = 0;
     let mut offline = 0;
@@ -127,7 +126,7 @@ fn partitions_tile(cluster: &ClusterSnapshot) -> Markup {
     share_tile("Partitions in sync", (all - out_of_sync, all), offline > 0, detail)
 }
 
-fn attention(visit: &Visit) -> Markup {
+fn attention(visit: &Visit) -> Html {
     let cluster = &visit.cluster;
     let backlog = visit.console.monitor.backlog();
     let groups = visit.console.monitor.groups();
@@ -151,7 +150,7 @@ fn attention(visit: &Visit) -> Markup {
 }
 
 /// Lists the topics with partitions that are not in sync, each with the reason for its worst one.
-fn unhealthy_topics(cluster: &ClusterSnapshot) -> Markup {
+fn unhealthy_topics(cluster: &ClusterSnapshot) -> Html {
     let mut topics: Vec<_> = cluster.topics.iter().filter(|(_, topic)| topic.state != PartitionState::InSync).collect();
     topics.sort_by_key(|(_, topic)| (Reverse(topic.state), topic.is_internal));
     html! {
@@ -166,7 +165,7 @@ fn unhealthy_topics(cluster: &ClusterSnapshot) -> Markup {
     }
 }
 
-fn unhealthy_topic(cluster: &ClusterSnapshot, name: &str, topic: &TopicStatus) -> Markup {
+fn unhealthy_topic(cluster: &ClusterSnapshot, name: &str, topic: &TopicStatus) -> Html {
     let worst: Vec<_> = topic.partitions.iter().filter(|it| it.state(topic.min_isr) == topic.state).collect();
     html! {
         li {
@@ -181,7 +180,7 @@ fn unhealthy_topic(cluster: &ClusterSnapshot, name: &str, topic: &TopicStatus) -
     }
 }
 
-fn nodes(visit: &Visit) -> Markup {
+fn nodes(visit: &Visit) -> Html {
     let mut racks: SortedMap<Option<&str>, Vec<&NodeStatus>> = SortedMap::new();
     for node in visit.cluster.nodes.values() {
         racks.entry(node.rack.as_deref()).or_default().push(node);
@@ -208,7 +207,7 @@ fn nodes(visit: &Visit) -> Markup {
     card("Nodes", html! {}, content)
 }
 
-fn node_card(visit: &Visit, node: &NodeStatus) -> Markup {
+fn node_card(visit: &Visit, node: &NodeStatus) -> Html {
     let id = node.id.to_string();
     let tone = Tone::of_node(node.condition);
     let fault_button = |kind: FaultKind| {
@@ -260,7 +259,7 @@ fn node_card(visit: &Visit, node: &NodeStatus) -> Markup {
     }
 }
 
-fn traffic_card(visit: &Visit) -> Markup {
+fn traffic_card(visit: &Visit) -> Html {
     let report = visit.console.traffic.report();
     let (produced, bands) = {
         let history = visit.console.monitor.history.lock();
@@ -289,7 +288,7 @@ fn traffic_card(visit: &Visit) -> Markup {
     card("Traffic", html! { "Records per second" }, content)
 }
 
-fn lagging_groups(visit: &Visit) -> Markup {
+fn lagging_groups(visit: &Visit) -> Html {
     let snapshot = visit.console.monitor.groups();
     let mut groups: Vec<_> = snapshot.groups.iter().filter_map(|(name, group)| Some((group.lag?, name))).collect();
     groups.sort_by_key(|(lag, _)| Reverse(*lag));

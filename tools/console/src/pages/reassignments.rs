@@ -8,12 +8,12 @@ use super::{
 };
 use crate::{shell, snapshot::PartitionStatus};
 use client::{PartitionName, admin::Reassignment};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const ROWS_MAX: usize = 20;
 
 /// Lists the reassignments of one topic or of all, if there are any.
-pub(super) fn card(visit: &Visit, topic: Option<&str>) -> Markup {
+pub(super) fn card(visit: &Visit, topic: Option<&str>) -> Html {
     let backlog = visit.console.monitor.backlog();
     let running: Vec<_> =
         backlog.reassignments.iter().filter(|(tp, _)| topic.is_none_or(|it| *it == *tp.topic)).collect();
@@ -32,7 +32,7 @@ pub(super) fn card(visit: &Visit, topic: Option<&str>) -> Markup {
     }
 }
 
-fn row(visit: &Visit, tp: &PartitionName, reassignment: &Reassignment) -> Markup {
+fn row(visit: &Visit, tp: &PartitionName, reassignment: &Reassignment) -> Html {
     let partition = visit.cluster.partition(tp);
     html! {
         tr {

@@ -16,10 +16,10 @@ use administration::{
 };
 use axum::{
     http::{StatusCode, header},
-    response::{Html, IntoResponse, Response},
+    response::{IntoResponse, Response},
 };
 use client::{Bytes, ConsumerRecord, Offset, TimestampType};
-use maud::{Markup, html};
+use maud::{Html, html};
 use runtime::time;
 use std::{fmt::Write, io::Cursor, ops::Range};
 
@@ -41,7 +41,7 @@ pub(super) fn summary(
     decoder: &mut RecordDecoder,
     query: &SearchQuery,
     may_be_uncommitted: bool,
-) -> Markup {
+) -> Html {
     let decoded = decoder.decode(record);
     let partition = record.partition.to_string();
     let offset = record.offset.to_string();
@@ -77,7 +77,7 @@ pub(super) fn summary(
     }
 }
 
-fn warning(decoded: &DecodedRecord<'_>, part: RecordPart) -> Markup {
+fn warning(decoded: &DecodedRecord<'_>, part: RecordPart) -> Html {
     html! { @if let Decoding::Failed(_) = decoded.part(part).1 { (badge(Tone::Warning, "Not decoded")) " " } }
 }
 
@@ -87,7 +87,7 @@ fn part_excerpt(
     part: RecordPart,
     decoder: &mut RecordDecoder,
     search: Option<&TextSearch>,
-) -> Markup {
+) -> Html {
     let has_match = |bytes: &Bytes| search.is_some_and(|search| search.is_match(bytes));
     let plain = decoded.shown(part);
     let with_times = decoder.with_times(decoded, part).map(Bytes::from);
@@ -95,7 +95,7 @@ fn part_excerpt(
     excerpt(with_times.or(plain).as_ref(), search)
 }
 
-fn cell(decoded: &DecodedRecord<'_>, column: &FieldColumn, search: Option<&TextSearch>) -> Markup {
+fn cell(decoded: &DecodedRecord<'_>, column: &FieldColumn, search: Option<&TextSearch>) -> Html {
     excerpt(column.cell(decoded, EXCERPT_BYTES).map(Bytes::from).as_ref(), search)
 }
 
@@ -125,7 +125,7 @@ fn boundary(text: &[u8], at: usize) -> usize {
 }
 
 /// Shows the start of a key or a value, or the part around its first match.
-fn excerpt(part: Option<&Bytes>, search: Option<&TextSearch>) -> Markup {
+fn excerpt(part: Option<&Bytes>, search: Option<&TextSearch>) -> Html {
     let Some(bytes) = part else { return html! { i { "null" } } };
     let head = &bytes[..bytes.len().min(EXCERPT_BYTES)];
     match search.and_then(|search| search.locate(bytes)).filter(|(_, found)| !found.is_empty()) {
@@ -144,7 +144,7 @@ fn excerpt(part: Option<&Bytes>, search: Option<&TextSearch>) -> Markup {
     }
 }
 
-fn around(text: &[u8], found: Range<usize>) -> Markup {
+fn around(text: &[u8], found: Range<usize>) -> Html {
     let start = boundary(text, found.start.saturating_sub(CONTEXT_BYTES));
     let end = boundary(text, start + EXCERPT_BYTES);
     let found_end = found.end.min(end);
@@ -196,13 +196,13 @@ async fn first_record(scan: &mut Scan, offset: Offset) -> Result<ConsumerRecord,
     first.filter(|record| record.offset == offset).ok_or_else(gone)
 }
 
-pub(crate) async fn details(visit: Visit) -> Html<String> {
+pub(crate) async fn details(visit: Visit) -> Html {
     let download = visit.given.url("/record/value", &[("raw", "on")]);
     let described = find(&visit, |record, decoder| describe(record, decoder, download)).await;
-    Html(described.unwrap_or_else(|reason| widgets::error(&reason)).0)
+    described.unwrap_or_else(|reason| widgets::error(&reason))
 }
 
-fn describe(decoded: &DecodedRecord<'_>, decoder: &mut RecordDecoder, download: String) -> Markup {
+fn describe(decoded: &DecodedRecord<'_>, decoder: &mut RecordDecoder, download: String) -> Html {
     let record = decoded.stored;
     let partition = record.partition.to_string();
     let offset = record.offset.to_string();
@@ -244,14 +244,14 @@ fn json_line(decoded: &DecodedRecord<'_>) -> Option<String> {
     Some(String::from_utf8_lossy(written).trim_end().to_owned())
 }
 
-fn header_value(value: Option<&Bytes>) -> Markup {
+fn header_value(value: Option<&Bytes>) -> Html {
     match value.filter(|bytes| (1..=HEX_BYTES_MAX).contains(&bytes.len()) && is_text(bytes)) {
         Some(bytes) => html! { (String::from_utf8_lossy(bytes)) },
         None => excerpt(value, None),
     }
 }
 
-fn header_key(key: &str) -> Markup {
+fn header_key(key: &str) -> Html {
     let end = key.char_indices().nth(EXCERPT_BYTES).map_or(key.len(), |(at, _)| at);
     html! { (key[..end]) @if end < key.len() { "…" } }
 }
@@ -274,7 +274,7 @@ fn viewer(
     (part, decoding): (Option<&Bytes>, &Decoding),
     with_times: Option<Vec<u8>>,
     download: Option<String>,
-) -> Markup {
+) -> Html {
     let Some(bytes) = part.filter(|bytes| !bytes.is_empty()) else {
         return html! {
             div.viewer {
@@ -355,7 +355,7 @@ mod tests {
     fn excerpt_escapes_text_and_marks_match_far_from_start() {
         let value = Bytes::from("x".repeat(500) + "<b>needle</b>");
         let search = TextSearch::new("needle", false, false).unwrap();
-        let markup = excerpt(Some(&value), Some(&search)).0;
+        let markup = excerpt(Some(&value), Some(&search)).into_string();
         assert!(markup.starts_with("…x") && markup.ends_with("&lt;b&gt;<mark>needle</mark>&lt;/b&gt;"), "{markup}");
     }
 
@@ -366,7 +366,7 @@ mod tests {
             for padding in ["", "x", "xx", "xxx", "xxxx", "xxxxx"] {
                 let side = stored.repeat(300);
                 let value = Bytes::from(format!("[{padding}{side}{padding}needle{side}"));
-                let rest = |search| excerpt(Some(&value), search).0.replace(shown, "").replace('x', "");
+                let rest = |search| excerpt(Some(&value), search).into_string().replace(shown, "").replace('x', "");
                 assert_eq!(rest(Some(&search)), "…<mark>needle</mark>…", "{stored}");
                 assert_eq!(rest(None), "[…", "{stored}");
             }

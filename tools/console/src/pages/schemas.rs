@@ -11,10 +11,9 @@ use super::{
 };
 use crate::parameters::url;
 use administration::schema_registry::{RecordPart, RegistryClient, SchemaId, SubjectVersion, VersionDiff, if_found};
-use axum::response::Html;
 use client::Uuid;
 use collections::SortedMap;
-use maud::{Markup, html};
+use maud::{Html, html};
 use runtime::task;
 use schemas::Format;
 
@@ -33,7 +32,7 @@ pub(super) fn schema_url(id: SchemaId) -> String {
     url("/schema", &[("id", &id.to_string())])
 }
 
-fn subject_link(subject: &str) -> Markup {
+fn subject_link(subject: &str) -> Html {
     html! { a href=(url("/schema", &[("subject", subject)])) { (subject) } }
 }
 
@@ -42,11 +41,7 @@ fn version_url(subject: &str, version: i32) -> String {
 }
 
 /// Renders a page on a thread that may wait for the registry.
-async fn frame(
-    visit: Visit,
-    title: String,
-    render: fn(&Visit, &RegistryClient) -> Result<Markup, String>,
-) -> Html<String> {
+async fn frame(visit: Visit, title: String, render: fn(&Visit, &RegistryClient) -> Result<Html, String>) -> Html {
     let page = task::blocking(move || {
         let content = (!visit.given.has("refresh")).then(|| {
             let registry = visit.console.options.registry.client(visit.cluster.cluster_id.as_deref());
@@ -55,7 +50,7 @@ async fn frame(
         });
         visit.page("Schemas", &title, html! { div.stack data-keep { (content.unwrap_or_default()) } })
     });
-    page.await.unwrap_or_else(|error| Html(widgets::error(&error.to_string()).0))
+    page.await.unwrap_or_else(|error| widgets::error(&error.to_string()))
 }
 
 /// Returns the topic whose keys or values a subject describes, if it exists.
@@ -65,11 +60,11 @@ fn topic_of<'a>(visit: &Visit, subject: &'a str) -> Option<&'a str> {
     (is_own && visit.cluster.topics.contains_key(topic)).then_some(topic)
 }
 
-pub(crate) async fn list(visit: Visit) -> Html<String> {
+pub(crate) async fn list(visit: Visit) -> Html {
     frame(visit, "Schemas".into(), subjects).await
 }
 
-fn subjects(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> {
+fn subjects(visit: &Visit, registry: &RegistryClient) -> Result<Html, String> {
     let listing = Listing::new("/schemas", &visit.given, "name");
     let all = registry.subjects()?;
     let matching: Vec<&String> = all.iter().filter(|name| listing.matches(name)).collect();
@@ -112,7 +107,7 @@ fn subjects(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> 
     })
 }
 
-pub(crate) async fn details(visit: Visit) -> Html<String> {
+pub(crate) async fn details(visit: Visit) -> Html {
     if visit.given.has("subject") {
         let title = visit.given.text("subject").to_owned();
         frame(visit, title, by_subject).await
@@ -122,7 +117,7 @@ pub(crate) async fn details(visit: Visit) -> Html<String> {
     }
 }
 
-fn by_subject(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> {
+fn by_subject(visit: &Visit, registry: &RegistryClient) -> Result<Html, String> {
     let subject = visit.given.text("subject");
     let shown = registry.version(subject, visit.given.number("version")?)?;
     let versions = if_found(registry.versions(subject))?.unwrap_or_default();
@@ -163,7 +158,7 @@ fn by_subject(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String
 }
 
 /// Links to a comparison with each other version, and shows the one that the user has chosen.
-fn compare(visit: &Visit, registry: &RegistryClient, shown: i32, versions: &[i32]) -> Result<Markup, String> {
+fn compare(visit: &Visit, registry: &RegistryClient, shown: i32, versions: &[i32]) -> Result<Html, String> {
     let from = visit.given.number::<i32>("from")?;
     let others: Vec<i32> = versions.iter().rev().take(LINKS_MAX).copied().filter(|other| *other != shown).collect();
     let links = html! {
@@ -185,7 +180,7 @@ fn compare(visit: &Visit, registry: &RegistryClient, shown: i32, versions: &[i32
     Ok(html! { (links) (widgets::card(&title, html! {}, content)) })
 }
 
-fn by_id(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> {
+fn by_id(visit: &Visit, registry: &RegistryClient) -> Result<Html, String> {
     let id = match Uuid::parse_str(visit.given.text("id")) {
         Ok(guid) => registry.id_of(guid)?,
         Err(_) => visit.given.number("id")?.ok_or("name a subject or an id")?,
@@ -202,7 +197,7 @@ fn by_id(visit: &Visit, registry: &RegistryClient) -> Result<Markup, String> {
 }
 
 /// Shows a schema's text, its references, and a record that it accepts.
-fn cards(registry: &RegistryClient, shown: &SubjectVersion) -> Markup {
+fn cards(registry: &RegistryClient, shown: &SubjectVersion) -> Html {
     let title = format!("{}, id {}", format_name(shown.format), shown.id);
     let text = shown.indented();
     let copy = |text: &str| html! { button.small type="button" data-copy=(text) { "Copy" } };

@@ -9,10 +9,10 @@ use crate::{
 };
 use axum::{
     http::{StatusCode, header},
-    response::{Html, IntoResponse, Response},
+    response::{IntoResponse, Response},
 };
 use client::{BrokerId, PartitionName};
-use maud::html;
+use maud::{Html, html};
 use runtime::time;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -23,7 +23,7 @@ const SIBLINGS_MAX: usize = 8;
 const GROUP_LANES_MAX: usize = 6;
 const SCENARIO_FILE: &str = "incident.toml";
 
-pub(crate) async fn page(visit: Visit) -> Html<String> {
+pub(crate) async fn page(visit: Visit) -> Html {
     let subtitle = html! { "The last ten minutes, since the console was opened. Times are in UTC." };
     let content = html! {
         (widgets::heading("Timeline", subtitle, cluster_buttons(&visit)))
@@ -156,7 +156,7 @@ fn scenario(visit: &Visit) -> Result<String, String> {
     scenario_file::write(spec, &visit.cluster, &faults)
 }
 
-pub(crate) async fn scenario_dialog(visit: Visit) -> Html<String> {
+pub(crate) async fn scenario_dialog(visit: Visit) -> Html {
     let scenario = scenario(&visit);
     let markup = html! {
         div {
@@ -181,7 +181,7 @@ pub(crate) async fn scenario_dialog(visit: Visit) -> Html<String> {
             }
         }
     };
-    Html(markup.0)
+    markup
 }
 
 pub(crate) async fn scenario_download(visit: Visit) -> Response {

@@ -13,8 +13,7 @@ use crate::{
     parameters::url,
     snapshot::{PartitionState, PartitionStatus, TopicStatus},
 };
-use axum::response::Html;
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use std::cmp::Reverse;
 
@@ -25,7 +24,7 @@ pub(crate) fn topic_url(name: &str) -> String {
     url("/topic", &[("name", name)])
 }
 
-pub(crate) async fn list(visit: Visit) -> Html<String> {
+pub(crate) async fn list(visit: Visit) -> Html {
     let listing = Listing::new("/topics", &visit.given, "name");
     let shows_internal = visit.given.has("internal");
     let visible = visit.cluster.topics.iter().filter(|(_, topic)| shows_internal || !topic.is_internal);
@@ -71,11 +70,11 @@ pub(crate) async fn list(visit: Visit) -> Html<String> {
     visit.page("Topics", "Topics", content)
 }
 
-fn size_note(visit: &Visit) -> Markup {
+fn size_note(visit: &Visit) -> Html {
     html! { @if let Some(error) = &visit.cluster.size_error { p.note { "The sizes are unknown: " (error) } } }
 }
 
-fn topic_row(name: &str, topic: &TopicStatus) -> Markup {
+fn topic_row(name: &str, topic: &TopicStatus) -> Html {
     html! {
         tr {
             td.name { a href=(topic_url(name)) { (name) } }
@@ -97,7 +96,7 @@ enum TopicTab {
 }
 
 /// Returns the page of a topic around the content of one of its tabs.
-fn frame(visit: &Visit, tab: TopicTab, content: impl FnOnce(&str, &TopicStatus) -> Markup) -> Html<String> {
+fn frame(visit: &Visit, tab: TopicTab, content: impl FnOnce(&str, &TopicStatus) -> Html) -> Html {
     let name = visit.given.text("name");
     let back = html! { a href="/topics" { "All topics" } };
     let topic = match visit.cluster.topic(name) {
@@ -151,7 +150,7 @@ fn frame(visit: &Visit, tab: TopicTab, content: impl FnOnce(&str, &TopicStatus) 
     visit.page("Topics", name, page)
 }
 
-pub(crate) async fn partitions(visit: Visit) -> Html<String> {
+pub(crate) async fn partitions(visit: Visit) -> Html {
     frame(&visit, TopicTab::Partitions, |name, topic| {
         let (rows, pager) = Listing::new("/topic", &visit.given, "").page(&topic.partitions);
         let headings = html! {
@@ -184,7 +183,7 @@ pub(crate) async fn partitions(visit: Visit) -> Html<String> {
     })
 }
 
-fn partition_row(visit: &Visit, name: &str, topic: &TopicStatus, partition: &PartitionStatus) -> Markup {
+fn partition_row(visit: &Visit, name: &str, topic: &TopicStatus, partition: &PartitionStatus) -> Html {
     let described = &partition.description;
     let state = partition.state(topic.min_isr);
     let index = described.partition.to_string();
@@ -222,7 +221,7 @@ fn partition_row(visit: &Visit, name: &str, topic: &TopicStatus, partition: &Par
     }
 }
 
-fn consumers(visit: &Visit, topic: &str) -> Markup {
+fn consumers(visit: &Visit, topic: &str) -> Html {
     let snapshot = visit.console.monitor.groups();
     let mut groups = Vec::new();
     for (name, group) in snapshot.groups.iter() {
@@ -247,7 +246,7 @@ fn consumers(visit: &Visit, topic: &str) -> Markup {
     }
 }
 
-pub(crate) async fn configuration(visit: Visit) -> Html<String> {
+pub(crate) async fn configuration(visit: Visit) -> Html {
     let entries = Box::pin(configs::describe(&visit.console.brokers, &visit.cluster, visit.given.text("name"))).await;
     frame(&visit, TopicTab::Configuration, |name, _| match &entries {
         Ok(entries) => {
@@ -261,7 +260,7 @@ pub(crate) async fn configuration(visit: Visit) -> Html<String> {
     })
 }
 
-fn config_row(visit: &Visit, topic: &str, entry: &DescribeConfigsResourceResult) -> Markup {
+fn config_row(visit: &Visit, topic: &str, entry: &DescribeConfigsResourceResult) -> Html {
     let key = entry.name.as_str();
     let value = entry.value.as_deref().unwrap_or_default();
     let subject = [("topic", topic), ("key", key), ("current", value)];

@@ -12,13 +12,12 @@ use crate::{
     snapshot::{ClusterSnapshot, NodeStatus},
     what_if::{AffectedPartition, FailureImpact},
 };
-use axum::response::Html;
 use collections::SortedSet;
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::wording::comma_list;
 use scenario::impact::PartitionEffect;
 
-pub(crate) async fn page(visit: Visit) -> Html<String> {
+pub(crate) async fn page(visit: Visit) -> Html {
     let cluster = &visit.cluster;
     let rack = visit.given.text("rack");
     let is_selected =
@@ -70,7 +69,7 @@ pub(crate) async fn page(visit: Visit) -> Html<String> {
 }
 
 /// Shows the command that simulates such a failure on a cluster of this shape.
-fn cost(cluster: &ClusterSnapshot, is_rack: bool, racks: usize) -> Markup {
+fn cost(cluster: &ClusterSnapshot, is_rack: bool, racks: usize) -> Html {
     let count = |has_role: fn(&NodeStatus) -> bool| cluster.nodes.values().filter(|node| has_role(node)).count();
     let shape =
         [("brokers", count(|it| it.is_broker)), ("controllers", count(|it| it.is_voter)), ("rack-count", racks)];
@@ -90,7 +89,7 @@ fn cost(cluster: &ClusterSnapshot, is_rack: bool, racks: usize) -> Markup {
 }
 
 /// Lists the consequences, the worst first.
-pub(crate) fn summary(impact: &FailureImpact) -> Markup {
+pub(crate) fn summary(impact: &FailureImpact) -> Html {
     let effects = [
         (PartitionEffect::Offline, "bad", "would have no leader."),
         (PartitionEffect::BelowMinIsr, "bad", "would accept no writes with acks=all."),
@@ -139,7 +138,7 @@ fn examples(impact: &FailureImpact, effect: PartitionEffect) -> String {
     Vec::from_iter(names.chain((impact.count(effect) > EXAMPLES_MAX).then(|| "…".to_owned()))).join(", ")
 }
 
-fn row(partition: &AffectedPartition) -> Markup {
+fn row(partition: &AffectedPartition) -> Html {
     html! {
         tr {
             td.name { a href=(topic_url(&partition.tp.topic)) { (partition.tp) } }

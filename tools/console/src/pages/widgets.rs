@@ -8,7 +8,7 @@ use crate::{
     snapshot::{NodeCondition, PartitionState},
 };
 use administration::health::NodeState;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 /// The colour of a state. Its text always says the same.
@@ -39,11 +39,11 @@ impl Tone {
     }
 }
 
-pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
+pub(crate) fn badge(tone: Tone, text: &str) -> Html {
     html! { span class={ "badge " (tone.class()) } { (text) } }
 }
 
-pub(crate) fn partition_badge(state: PartitionState) -> Markup {
+pub(crate) fn partition_badge(state: PartitionState) -> Html {
     match state {
         PartitionState::InSync => badge(Tone::Good, "In sync"),
         PartitionState::UnderReplicated => badge(Tone::Warning, "Under-replicated"),
@@ -53,7 +53,7 @@ pub(crate) fn partition_badge(state: PartitionState) -> Markup {
 }
 
 /// Shows a message of the command line as a sentence, with code where it has backticks. A name keeps its case.
-pub(crate) fn sentence(message: &str) -> Markup {
+pub(crate) fn sentence(message: &str) -> Html {
     let starts_with_word = message.split(' ').next().is_some_and(|word| word.bytes().all(|it| it.is_ascii_lowercase()));
     let message = if starts_with_word { capitalized(message) } else { message.to_owned() };
     html! {
@@ -63,21 +63,21 @@ pub(crate) fn sentence(message: &str) -> Markup {
 }
 
 /// Shows what is wrong, in the place of what it keeps from being shown.
-pub(crate) fn error(message: &str) -> Markup {
+pub(crate) fn error(message: &str) -> Html {
     html! { div.notice.bad { (sentence(message)) } }
 }
 
-pub(crate) fn empty(text: &str) -> Markup {
+pub(crate) fn empty(text: &str) -> Html {
     html! { p.empty { (text) } }
 }
 
 /// Says how many items a list leaves out, if any.
-pub(crate) fn omitted(total: usize, shown: usize, noun: &str) -> Markup {
+pub(crate) fn omitted(total: usize, shown: usize, noun: &str) -> Html {
     html! { @if total > shown { p.omitted { "And " (counted(total - shown, &format!("more {noun}"))) "." } } }
 }
 
 /// Shows the command that does the same as the page.
-pub(crate) fn command(text: &str) -> Markup {
+pub(crate) fn command(text: &str) -> Html {
     html! {
         div.command {
             code { (text) } button.small type="button" data-copy=(text) aria-label="Copy the command" { "Copy" }
@@ -85,29 +85,29 @@ pub(crate) fn command(text: &str) -> Markup {
     }
 }
 
-pub(crate) fn heading(title: &str, subtitle: Markup, buttons: Markup) -> Markup {
+pub(crate) fn heading(title: &str, subtitle: Html, buttons: Html) -> Html {
     html! { div.page-heading { div { h1 { (title) } p.subtitle { (subtitle) } } div.buttons { (buttons) } } }
 }
 
-pub(crate) fn dialog_heading(title: &str) -> Markup {
+pub(crate) fn dialog_heading(title: &str) -> Html {
     html! { h2 #dialog-title { (title) } }
 }
 
-pub(crate) fn card(title: &str, aside: Markup, content: Markup) -> Markup {
+pub(crate) fn card(title: &str, aside: Html, content: Html) -> Html {
     html! { section.card { div.card-heading { h2 { (title) } div.aside { (aside) } } (content) } }
 }
 
 /// Shows one figure.
-pub(crate) fn tile(label: &str, value: &str, tone: Tone, detail: Markup) -> Markup {
+pub(crate) fn tile(label: &str, value: &str, tone: Tone, detail: Html) -> Html {
     html! { div class={ "tile " (tone.class()) } { span { (label) } b { (value) } small { (detail) } } }
 }
 
-pub(crate) fn field(label: &str, control: Markup) -> Markup {
+pub(crate) fn field(label: &str, control: Html) -> Html {
     html! { label.field { span { (label) } (control) } }
 }
 
 /// A table scrolls sideways where it does not fit, also with the keyboard.
-pub(crate) fn table(label: &str, headings: Markup, rows: Markup) -> Markup {
+pub(crate) fn table(label: &str, headings: Html, rows: Html) -> Html {
     html! {
         div.table role="group" aria-label=(label) tabindex="0" {
             table { thead { tr { (headings) } } tbody { (rows) } }
@@ -116,14 +116,14 @@ pub(crate) fn table(label: &str, headings: Markup, rows: Markup) -> Markup {
 }
 
 /// Shows values over time, with the periods of faults as shaded bands.
-pub(crate) fn chart(label: &str, series: impl Iterator<Item = (i64, f64)>, bands: &[(i64, Option<i64>)]) -> Markup {
+pub(crate) fn chart(label: &str, series: impl Iterator<Item = (i64, f64)>, bands: &[(i64, Option<i64>)]) -> Html {
     let (times, values): (Vec<i64>, Vec<f64>) = series.map(|(at, value)| (at, (value * 10.0).round() / 10.0)).unzip();
     let data = json!({"label": label, "times": times, "values": values, "bands": bands});
     html! { div.chart role="img" aria-label={ (label) " over time" } data-keep data-chart=(data) {} }
 }
 
 /// Shows the shape of the last values.
-pub(crate) fn sparkline(series: &TimeSeries<i64>) -> Markup {
+pub(crate) fn sparkline(series: &TimeSeries<i64>) -> Html {
     const POINTS: usize = 30;
     let values: Vec<i64> = series.iter().rev().take(POINTS).map(|(_, value)| *value).collect();
     let highest = values.iter().copied().max().unwrap_or(0).max(1) as f64;

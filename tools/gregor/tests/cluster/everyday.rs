@@ -20,7 +20,7 @@ fn start(name: &str, count: u16, options: &[&str]) -> TestCluster {
 /// Returns the start and the end of each partition's log.
 fn offsets(nodes: &TestCluster, topic: &str) -> Value {
     let rows = nodes.json(&format!("topic describe {topic}"));
-    rows.as_array().unwrap().iter().map(|row| json!([row["log_start_offset"], row["high_watermark"]])).collect()
+    rows.as_array().expect("rows").iter().map(|row| json!([row["log_start_offset"], row["high_watermark"]])).collect()
 }
 
 #[test]

@@ -222,7 +222,7 @@ impl ApplicationReads {
         let of_any = first_position(None)?;
         match self.subscriptions.get(topic).filter(|subscription| subscription.since > of_any) {
             Some(later) => first_position(Some(topic)).filter(|_| !later.starts_at_beginning),
-            None => Some(of_any).filter(|_| !self.starts_at_beginning),
+            None => (!self.starts_at_beginning).then_some(of_any),
         }
     }
 

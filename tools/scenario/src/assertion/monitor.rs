@@ -208,7 +208,7 @@ impl WatchedAssertion {
                 self.close_where(at, measurer, |window| window.ends_at == Some(at));
             } else if self.closings.first() == Some(&at) {
                 self.closings.remove(0);
-                self.closed_at = Some(at).filter(|_| !self.repeats.1);
+                self.closed_at = (!self.repeats.1).then_some(at);
                 self.close_where(at, measurer, |_| true);
             } else {
                 self.openings.remove(0);

@@ -102,7 +102,10 @@ fn index<'a>(
 fn judge_offsets(log: &DirectoryImage, segment: &SegmentIndexes, batches: &[StoredBatch<'_>]) -> Result<(), String> {
     let bytes = index(log, (segment.base_offset, "index"), segment.offset_index.as_deref())?;
     let entries = bytes
-        .chunks_exact(OFFSET_ENTRY_BYTES)
+        .as_chunks::<OFFSET_ENTRY_BYTES>()
+        .0
+        .iter()
+        .map(|entry| &entry[..])
         .map(|mut entry| (segment.base_offset.plus(entry.get_u32().into()), entry.get_u32() as usize));
 
     for (offset, position) in entries.chain(segment.cached_batches.iter().copied()) {
@@ -127,7 +130,7 @@ fn judge_timestamps(log: &DirectoryImage, segment: &SegmentIndexes, batches: &[S
 
     let bytes = index(log, (segment.base_offset, "timeindex"), segment.time_index.as_deref())?;
     let mut last_indexed = NO_TIMESTAMP;
-    for mut entry in bytes.chunks_exact(TIME_ENTRY_BYTES) {
+    for mut entry in bytes.as_chunks::<TIME_ENTRY_BYTES>().0.iter().map(|entry| &entry[..]) {
         last_indexed = WallMillis(entry.get_i64());
         let offset = segment.base_offset.plus(entry.get_u32().into());
         if records.binary_search(&(last_indexed, offset)).is_err() {
@@ -204,8 +207,15 @@ fn judge_transactions(state: &DerivedState, log: &DirectoryImage) -> Result<(), 
 
     for segment in &state.segments {
         let is_judged = !is_segment_corrupted(log, segment.base_offset);
-        let mut entries: Vec<AbortedTransaction> =
-            segment.transaction_index.chunks_exact(TRANSACTION_ENTRY_BYTES).rev().map(decode_transaction).collect();
+        let mut entries: Vec<AbortedTransaction> = segment
+            .transaction_index
+            .as_chunks::<TRANSACTION_ENTRY_BYTES>()
+            .0
+            .iter()
+            .map(|entry| &entry[..])
+            .rev()
+            .map(decode_transaction)
+            .collect();
         for batch in stored_batches(contents(log, segment)?) {
             scan.read(&batch, is_judged.then_some(&mut entries))?;
         }

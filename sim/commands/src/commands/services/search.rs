@@ -97,7 +97,7 @@ impl SearchFlags {
 }
 
 fn as_waivers<S: Serializer>(words: &[String], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(words.chunks_exact(2).map(|pair| waiver(&pair[0], &pair[1])))
+    serializer.collect_seq(words.as_chunks::<2>().0.iter().map(|pair| waiver(&pair[0], &pair[1])))
 }
 
 fn hide_in_summary_if_under_heading(argument: clap::Arg) -> clap::Arg {
