@@ -442,7 +442,12 @@ impl Runner {
                     .current_partition(topic, tp.partition)
                     .is_some_and(|tp| ledger.reads.has_read_same_name_topic(&load.group(), &tp))
             };
-            if let Some((_, name)) = all.find(|(tp, _)| !survivors.has_processed(&load.group(), *tp) && !may_wait(tp)) {
+            let is_stalled = |(tp, name): &(TopicPartition, PartitionName)| {
+                !survivors.has_processed(&load.group(), *tp)
+                    && !may_wait(tp)
+                    && !is_outrun_by_retention(ledger, &load.group(), (*tp, name), written)
+            };
+            if let Some((_, name)) = all.find(is_stalled) {
                 return Some(format!("group {} has processed no new record from {name}", load.group()));
             }
         }
@@ -671,4 +676,19 @@ impl Runner {
         };
         ledger.metadata.image.partitions().filter_map(describe).collect()
     }
+}
+
+/// Returns whether a group has committed a position among the new records, and retention has deleted the record there.
+/// While a fetch waits for an idle partition of the same broker, retention can overtake a member after each reset.
+fn is_outrun_by_retention(
+    ledger: &Ledger,
+    group: &str,
+    (tp, name): (TopicPartition, &PartitionName),
+    written: &SortedMap<TopicPartition, Offset>,
+) -> bool {
+    let deleted = written.get(&tp).map_or(Offset::ZERO, |end| end.plus(1))..ledger.committed.deleted_below(tp);
+    let mut commits = ledger.groups.commits(group, name).rev().filter_map(|(_, committed)| committed);
+    let is_outrun = commits.any(|committed| deleted.contains(&committed.offset));
+    runtime::mark!(is_outrun, "retention outruns a group after the faults have ended");
+    is_outrun
 }

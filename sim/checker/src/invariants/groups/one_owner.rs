@@ -52,6 +52,8 @@ struct Takeover {
     partition: PartitionName,
     taker: GroupMember,
     taker_id: String,
+    /// Whether the taker's group was deleted by then. The taker may later join the new one with the same id and epoch.
+    was_deleted: bool,
 }
 
 impl Check for OneOwner {
@@ -85,9 +87,9 @@ impl Check for OneOwner {
                 self.joined.insert(member.clone(), (id.clone(), observed.at));
                 let is_readmitted = self.readmitted.remove(member);
                 let is_deleted = |id: &str| is_of_deleted_group(ledger, &member.group, id, *generation);
-                if let Some(Takeover { partition, taker, taker_id }) =
+                if let Some(Takeover { partition, taker, taker_id, was_deleted }) =
                     self.overtaken.get(&(member.clone(), *generation))
-                    && is_deleted(taker_id) == is_deleted(id)
+                    && (*was_deleted || is_deleted(taker_id)) == is_deleted(id)
                     && !(is_readmitted && INVARIANT.grants(ledger, Exemption::ReadmittedMember))
                 {
                     return fail!(
@@ -158,7 +160,10 @@ impl OneOwner {
             if let Some(tp) = partitions.iter().find(|tp| self.owns(ledger, other, tp, || topic_of(tp)))
                 && !self.may_have_missed_rebalance(ledger, other, ledger.now)
             {
-                let takeover = Takeover { partition: tp.clone(), taker: member.clone(), taker_id: id.to_owned() };
+                let was_deleted = is_of_deleted_group(ledger, &member.group, id, generation);
+                runtime::mark!(was_deleted, "a late assignment of a deleted group overlaps one of the new group");
+                let takeover =
+                    Takeover { partition: tp.clone(), taker: member.clone(), taker_id: id.to_owned(), was_deleted };
                 self.overtaken.insert((other.clone(), generation), takeover);
             }
         }
