@@ -43,7 +43,7 @@ impl fmt::Display for BatchError {
     }
 }
 
-/// Executes a plan as [`driver::execute`](crate::batch::driver::execute) does, and shows its progress.
+/// Executes a plan as [`driver::execute`] does, and shows its progress.
 pub type PlanExecutor<'a> = &'a dyn Fn(JobPlan) -> io::Result<Vec<JobResult>>;
 
 /// Returns the worst value of each outcome: the fewest acknowledged records, and the highest value of the others.

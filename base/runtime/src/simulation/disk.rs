@@ -1,7 +1,7 @@
 //! A simulated disk that survives its node's crashes and distinguishes written from synced data.
 //!
 //! A process crash keeps all written data, because the page cache belongs to the kernel. [`SimDisk::power_loss`] keeps
-//! the synced data and a random part of the rest, and so it does with the changes of a directory ([`directory`]). A file
+//! the synced data and a random part of the rest, and so it does with the changes of a directory (`directory`). A file
 //! whose directory entry is lost is lost too, even if its contents were synced.
 //!
 //! [`DiskFaults`] can be set while the node runs. Draws are keyed by file and kind of operation, so that an additional

@@ -54,7 +54,7 @@ impl ClockHistory {
         (nanos / 1_000_000) as i64
     }
 
-    /// Like [`Self::monotonic_ms`], for the wall clock. It counts from the start date of the run.
+    /// Like `monotonic_ms`, for the wall clock. It counts from the start date of the run.
     pub fn wall_ms(&self, node: BrokerId, now: SimTime) -> i64 {
         let latest = self.settings.get(&node).and_then(|settings| settings.last());
         self.monotonic_ms(node, now) + latest.map_or(0, |setting| setting.offset_ms)
