@@ -15,9 +15,10 @@ use std::process::ExitCode;
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  gregor sim run orders.toml\n  gregor sim run scenarios --junit junit.xml \
                         --summary \"$GITHUB_STEP_SUMMARY\"\n  gregor sim run incidents/isolated-leader\n\nThe results \
-                        are:\n  ok     every assertion held, and every outcome is as expected\n  FAIL   an assertion \
-                        or an expectation failed, or a step did not happen\n  BUG    gregor violated an invariant\n  \
-                        ERROR  the run's process, or the command of an assertion, died or reached its time limit")]
+                        are:\n  ok            every assertion held, and every outcome is as expected\n  FAIL          \
+                        an assertion or an expectation failed, or a step did not happen\n  INCONCLUSIVE  nothing \
+                        failed, but Kafka could have done worse\n  BUG           gregor violated an invariant\n  \
+                        ERROR         the run's process, or the command of an assertion, died or reached its time limit")]
 pub struct SimRunArgs {
     /// Scenario files, directories of them, names from `gregor sim list --scenarios`, or groups of those such as
     /// incidents. In a directory, hidden files, run directories, target and node_modules are left out

@@ -54,7 +54,7 @@ enum Command {
     List,
     /// Replace a user's password for all its mechanisms; prints a random one unless you supply one
     SetPassword(LoginArgs),
-    /// Delete a user's credentials; its ACLs, quotas and open connections remain
+    /// Delete a user's credentials; gregor also ends its sessions. Its ACLs and quotas remain
     Delete {
         /// User name
         #[arg(value_parser = user_name)]
@@ -116,7 +116,7 @@ impl UserArgs {
                 with_session(bootstrap, Intent::Change, Dependency::Controller, async |it| {
                     alter(&it.admin, &name, credentials(&it.admin, &name).await?, None).await
                 })?;
-                (format!("deleted user {name}; its ACLs, quotas and open connections remain"), json!({ "user": name }))
+                (format!("deleted user {name}; its ACLs and quotas remain"), json!({ "user": name }))
             }
         };
         let generated = report.1["password"].as_str().map(str::to_owned);
