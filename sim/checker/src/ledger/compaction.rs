@@ -26,7 +26,7 @@ pub struct CompactionHistory {
     /// Every marker that was appended, by base offset and CRC. Compaction may empty its batch, and log recovery reports
     /// only the header.
     markers: SortedMap<(Offset, u32), BatchKind>,
-    /// The original CRC of the first batch that any replica appended, by leader epoch and base offset.
+    /// The original CRC of the first batch that any replica appended or failed to append, by leader epoch and base offset.
     first_crcs: SortedMap<(LeaderEpoch, Offset), u32>,
     /// The highest offset up to which any replica was compacted.
     cleaned_end: Offset,
@@ -121,10 +121,15 @@ impl CompactionHistory {
     /// Keeps what compaction may later change in an appended batch.
     pub(super) fn appended(&mut self, base_offset: Offset, leader_epoch: LeaderEpoch, crc: u32, kind: BatchKind) {
         let crc = self.written_crc(base_offset, crc);
-        self.first_crcs.entry((leader_epoch, base_offset)).or_insert(crc);
+        self.written(base_offset, leader_epoch, crc);
         if let BatchKind::Control(Some(_)) = kind {
             self.markers.insert((base_offset, crc), kind);
         }
+    }
+
+    /// Keeps the original CRC of a batch that may have reached a disk.
+    pub(super) fn written(&mut self, base_offset: Offset, leader_epoch: LeaderEpoch, crc: u32) {
+        self.first_crcs.entry((leader_epoch, base_offset)).or_insert(crc);
     }
 
     /// Returns whether the record at this offset was removed from any replica.

@@ -91,6 +91,12 @@ impl WrittenBatches {
         self.by_partition.get(&tp)?.get(&(batch.base_offset, batch.crc))
     }
 
+    /// Returns the headers of the batches that any leader has tried to write at this offset or above.
+    pub(super) fn headers_from(&self, tp: TopicPartition, from: Offset) -> impl Iterator<Item = &BatchHeader> {
+        let written = self.by_partition.get(&tp).into_iter().flat_map(move |written| written.range((from, 0)..));
+        written.map(|(_, batch)| &batch.header)
+    }
+
     /// Keeps the batches of a write. No invariant checks this event, because it changes no log yet.
     pub fn observe(&mut self, write: &LogWrite) {
         let written = self.by_partition.entry(write.partition).or_default();

@@ -2,7 +2,7 @@
 //! and none from an earlier topic of the same name (KAFKA-14616).
 //!
 //! The check has two parts. The first log that a broker opens for a partition of that id is empty. And each batch that
-//! log recovery scans was once written to that partition, unless a fault has corrupted it.
+//! log recovery scans was once written to that partition, also by a write that failed, unless a fault has corrupted it.
 
 use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
 use collections::SortedSet;
@@ -62,10 +62,13 @@ mod tests {
     use super::*;
     use crate::{
         event::ClusterEvent,
-        invariants::fixture::{Fixture, assert_violation, orders},
+        invariants::fixture::{Fixture, assert_violation, orders, timed_batch},
     };
-    use protocol::ids::{ProducerEpoch, ProducerId, Sequence};
-    use storage::event::AppendOrigin;
+    use protocol::{
+        ids::{ProducerEpoch, ProducerId, Sequence},
+        record_batch::BatchHeader,
+    };
+    use storage::event::{AppendOrigin, LogWrite};
 
     fn opened(end: i64) -> LogEvent {
         LogEvent::Opened {
@@ -83,9 +86,8 @@ mod tests {
         assert_violation(fixture().log(1, opened(1)).verdict, "never hosted this topic");
     }
 
-    #[test]
-    fn check_fails_when_recovered_batch_was_never_written() {
-        let recovered = |crc| LogEvent::Recovered {
+    fn recovered(crc: u32) -> LogEvent {
+        LogEvent::Recovered {
             partition: orders(),
             base_offset: Offset(0),
             last_offset: Offset(0),
@@ -95,7 +97,24 @@ mod tests {
             producer_epoch: ProducerEpoch::NONE,
             base_sequence: Sequence::NONE,
             kind: storage::event::BatchKind::Plain,
+        }
+    }
+
+    #[test]
+    fn recovery_may_find_only_the_batch_of_the_failed_write() {
+        let batches = timed_batch(0, 1);
+        let crc = BatchHeader::parse(&batches).unwrap().crc;
+        let failed = || {
+            let mut fixture = Fixture::new(INVARIANT).cluster().lead(1, 0, 0);
+            fixture.ledger.written.observe(&LogWrite { partition: orders(), batches: batches.clone() });
+            fixture.log(1, LogEvent::Failed { partition: orders(), writing: Offset(1) })
         };
+        assert_eq!(failed().log(1, recovered(crc)).verdict, Ok(()));
+        assert_violation(failed().log(1, recovered(crc ^ 1)).verdict, "was never written to this topic");
+    }
+
+    #[test]
+    fn check_fails_when_recovered_batch_was_never_written() {
         let fixture = || Fixture::new(INVARIANT).append(1, 0, 0, 9, AppendOrigin::Leader);
         assert_eq!(fixture().log(1, recovered(9)).verdict, Ok(()));
         assert_violation(fixture().log(1, recovered(8)).verdict, "was never written to this topic");

@@ -46,8 +46,19 @@ impl Ledger {
             LogEvent::Failed { .. } => {
                 runtime::mark!(self.metadata.has_coordinator(tp), "a write to the log of a coordinator fails");
                 self.transactions.failed.insert(tp);
+                self.track_failed_write(broker, tp);
             }
             _ => {}
+        }
+    }
+
+    /// Counts the batches of a leader's failed write as written. A full disk can take the first of them whole, and
+    /// log recovery then keeps those.
+    fn track_failed_write(&mut self, broker: BrokerId, tp: TopicPartition) {
+        let Some(replica) = self.nodes.replica(broker, tp) else { return };
+        let attempted = self.written.headers_from(tp, replica.log_end_offset);
+        for header in attempted.filter(|header| Some(header.leader_epoch) == replica.leading) {
+            self.compaction.history_mut(tp).written(header.base_offset, header.leader_epoch, header.crc);
         }
     }
 
