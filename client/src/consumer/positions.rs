@@ -453,6 +453,7 @@ impl SubscriptionState {
     }
 
     /// Completes an offset reset with the offset that ListOffsets returned.
+    #[mutant("no-fetch-after-reset", false => tracked.rejected.is_some())]
     pub fn on_listed_offset(&mut self, tp: &PartitionName, token: FetchToken, offset: Offset) {
         let rules = self.rules;
         let Some(tracked) = self.current(tp, token) else { return };

@@ -105,6 +105,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "no-fetch-after-reset",
+        source: "smoke",
+        about: "a consumer never fetches a partition again after it has reset a position that was out of range",
+        expected: &["settles"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "commits-ahead",
         source: "KIP-41, ConsumerCoordinator",
         about: "a consumer commits an offset one beyond the records that it has returned",

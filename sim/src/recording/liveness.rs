@@ -4,8 +4,12 @@
 
 use super::rejections::Rejections;
 use crate::event::{ClientEvent, MemberEvent, RecordTag, TransactionAction, TransactionEvent, observed::AnyEvent};
+use client::{
+    PartitionName,
+    decision::{ClientDecision, ResetReason},
+};
 use collections::{SortedMap, SortedSet};
-use protocol::ids::{Offset, TopicPartition};
+use protocol::ids::{BrokerId, Offset, TopicPartition};
 use std::sync::Arc;
 
 /// The progress that clients have made in the current liveness check.
@@ -13,6 +17,12 @@ use std::sync::Arc;
 pub struct ClientLiveness {
     /// The group of each group member, by reader id.
     groups: SortedMap<u32, String>,
+    /// The group of the member on each client host.
+    groups_of_hosts: SortedMap<BrokerId, String>,
+    /// By group and partition: the position to which a member has last reset one that was out of range.
+    reset_to: SortedMap<(String, PartitionName), Offset>,
+    /// By group and partition: the last position from such a reset that the leader has then rejected too.
+    overtaken: SortedMap<(String, PartitionName), Offset>,
     /// The first operation number that each producer has sent since the check started.
     first: SortedMap<u32, u64>,
     /// The records whose outcome the producer does not know yet, with their topics.
@@ -39,8 +49,9 @@ pub struct ClientLiveness {
 impl ClientLiveness {
     /// Starts a new check: only records sent from now on count as progress.
     pub fn begin(&mut self) {
-        let Self { groups, pending, positions, transactional, .. } = std::mem::take(self);
-        *self = Self { groups, old_pending: pending.clone(), pending, positions, transactional, ..Self::default() };
+        let Self { groups, groups_of_hosts, pending, positions, transactional, .. } = std::mem::take(self);
+        let old_pending = pending.clone();
+        *self = Self { groups, groups_of_hosts, old_pending, pending, positions, transactional, ..Self::default() };
         self.rejections = Some(Rejections::default());
     }
 
@@ -98,6 +109,37 @@ impl ClientLiveness {
             }
             _ => {}
         }
+    }
+
+    /// Notes the resets of group members. `host` has emitted the event.
+    pub fn observe_resets(&mut self, host: BrokerId, fact: &AnyEvent<'_>) {
+        match fact {
+            AnyEvent::Member(MemberEvent { member, .. }) => {
+                self.groups_of_hosts.entry(host).or_insert_with(|| member.group.clone());
+            }
+            AnyEvent::ClientDecision(ClientDecision::PositionReset {
+                partition,
+                to,
+                reason: ResetReason::OutOfRange(rejected),
+                ..
+            }) => {
+                let Some(group) = self.groups_of_hosts.get(&host) else { return };
+                let key = (group.clone(), partition.clone());
+                if self.reset_to.insert(key.clone(), *to) == Some(*rejected) {
+                    self.overtaken.insert(key, *rejected);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether retention outruns a group: a member has reset its position during the check, and the new
+    /// position has expired before the member's next fetch. That fetch can wait behind one for an idle partition.
+    pub fn is_outrun(&self, group: &str, partition: &PartitionName, expired_below: Offset) -> bool {
+        let overtaken = self.overtaken.get(&(group.to_owned(), partition.clone()));
+        let is_outrun = overtaken.is_some_and(|position| *position < expired_below);
+        runtime::mark!(is_outrun, "retention outruns a group after the faults have ended");
+        is_outrun
     }
 
     fn transaction_event(&mut self, TransactionEvent { client, action }: &TransactionEvent) {
@@ -165,6 +207,31 @@ mod tests {
 
     fn orders() -> TopicPartition {
         named_partition().by_id()
+    }
+
+    #[test]
+    fn group_is_outrun_only_when_position_from_reset_in_this_check_has_expired() {
+        let host = BrokerId(100);
+        let partition = named_partition().name();
+        let reset = |liveness: &mut ClientLiveness, from, to| {
+            let reason = ResetReason::OutOfRange(Offset(from));
+            let decision =
+                ClientDecision::PositionReset { partition: partition.clone(), to: Offset(to), strategy: None, reason };
+            liveness.observe_resets(host, &AnyEvent::ClientDecision(&decision));
+        };
+        let member = GroupMember { group: "readers".into(), reader: 1, client: "consumer 1".into() };
+        let mut liveness = ClientLiveness::default();
+        liveness.observe_resets(host, &AnyEvent::Member(&MemberEvent { member, action: MemberAction::CommitsFirst }));
+
+        reset(&mut liveness, 0, 10);
+        liveness.begin();
+        reset(&mut liveness, 10, 20);
+        assert!(!liveness.is_outrun("readers", &partition, Offset(99)), "the member may hang after one reset");
+
+        reset(&mut liveness, 20, 30);
+        assert!(liveness.is_outrun("readers", &partition, Offset(21)));
+        assert!(!liveness.is_outrun("readers", &partition, Offset(20)), "the rejected record still exists");
+        assert!(!liveness.is_outrun("others", &partition, Offset(21)));
     }
 
     #[test]

@@ -363,8 +363,8 @@ impl Runner {
     /// Describes a client that makes no progress, if there is one. On a topic without a live producer, consumers must
     /// read everything that was written. The clients of a topic are not checked while one of its partitions is
     /// offline, because requests that wait for that partition may block the others. A slow group may have a long
-    /// backlog before any new record, so `groups_skip_nothing` checks instead that it is not stuck. The topics of the
-    /// `invalid` writers are left out.
+    /// backlog before any new record, so `groups_skip_nothing` checks instead that it is not stuck. A group that
+    /// retention outruns reads nothing, but must keep fetching. The topics of the `invalid` writers are left out.
     pub(super) fn stalled_client(
         &self,
         running: &RunningClients,
@@ -445,7 +445,7 @@ impl Runner {
             let is_stalled = |(tp, name): &(TopicPartition, PartitionName)| {
                 !survivors.has_processed(&load.group(), *tp)
                     && !may_wait(tp)
-                    && !is_outrun_by_retention(ledger, &load.group(), (*tp, name), written)
+                    && !survivors.is_outrun(&load.group(), name, ledger.committed.expired_below(*tp))
             };
             if let Some((_, name)) = all.find(is_stalled) {
                 return Some(format!("group {} has processed no new record from {name}", load.group()));
@@ -676,19 +676,4 @@ impl Runner {
         };
         ledger.metadata.image.partitions().filter_map(describe).collect()
     }
-}
-
-/// Returns whether a group has committed a position among the new records, and retention has deleted the record there.
-/// While a fetch waits for an idle partition of the same broker, retention can overtake a member after each reset.
-fn is_outrun_by_retention(
-    ledger: &Ledger,
-    group: &str,
-    (tp, name): (TopicPartition, &PartitionName),
-    written: &SortedMap<TopicPartition, Offset>,
-) -> bool {
-    let deleted = written.get(&tp).map_or(Offset::ZERO, |end| end.plus(1))..ledger.committed.deleted_below(tp);
-    let mut commits = ledger.groups.commits(group, name).rev().filter_map(|(_, committed)| committed);
-    let is_outrun = commits.any(|committed| deleted.contains(&committed.offset));
-    runtime::mark!(is_outrun, "retention outruns a group after the faults have ended");
-    is_outrun
 }

@@ -278,6 +278,7 @@ impl RunObservers {
     fn update_summaries(&mut self, observed: &ObservedEvent<'_>) {
         let ledger = &self.checker.ledger;
         self.liveness.observe(&observed.event);
+        self.liveness.observe_resets(observed.broker, &observed.event);
         if let AnyEvent::Controller(ControllerEvent::Activated { term, .. }) = observed.event
             && self.active_controller.is_none_or(|(known, _)| known < *term)
         {
