@@ -46,6 +46,7 @@ use operations::Operation;
 use protocol::ids::{MonotonicMillis, TermId};
 use protocol::security::ClusterSecret;
 use recoveries::RecoveryTracker;
+use runtime::mutant;
 use std::sync::Arc;
 
 /// The static configuration of the controller state machine.
@@ -87,6 +88,7 @@ pub struct ControllerState {
 
 impl ControllerState {
     /// Creates an inactive controller without broker sessions.
+    #[mutant("session-expires-late", config.session_timeout_ms => config.session_timeout_ms * 3)]
     pub fn new(config: ControllerStateConfig) -> Self {
         let sessions = BrokerSessions::new(config.session_timeout_ms, config.properties.has_fast_failover());
         Self {

@@ -500,6 +500,7 @@ impl ProducerState {
     /// retained batches are all at or above `offset`, unless their open transaction began below it: that replica learns
     /// of them from its log. There a transaction that has ended since starts at its first batch from `offset` on.
     #[must_use]
+    #[mutant("inherited-state-lacks-last-batch", batch.last_offset < offset => batch.last_offset < offset.plus(-1))]
     pub fn below(&self, offset: Offset) -> Self {
         let mut state = Self::new(offset);
         for (producer_id, entry) in &self.producers {

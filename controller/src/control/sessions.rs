@@ -307,7 +307,6 @@ impl BrokerSessions {
 impl Session {
     /// Returns the first check at which the session has expired, unless the broker is fenced.
     #[mutant("session-expires-early", self.last_contact.plus(timeout_ms) => self.last_contact.plus(timeout_ms * 9 / 10))]
-    #[mutant("session-expires-late", self.last_contact.plus(timeout_ms) => self.last_contact.plus(timeout_ms * 3))]
     fn fence_at(&self, timeout_ms: u64, check_interval_ms: u64) -> Option<MonotonicMillis> {
         let expiry = self.last_contact.plus(timeout_ms);
         (!self.fenced).then(|| MonotonicMillis(expiry.0.next_multiple_of(check_interval_ms)))

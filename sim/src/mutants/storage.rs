@@ -124,6 +124,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 200,
     },
     Mutant {
+        name: "inherited-state-lacks-last-batch",
+        source: "KIP-360",
+        about: "the producer state that a new copy of a log inherits lacks the last deleted batch",
+        expected: &["appends_match_model"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "producer-state-not-rebuilt",
         source: "Redpanda #3039, KAFKA-9892",
         about: "after a restart the producer state is loaded from the last snapshot without replaying the later batches",

@@ -361,6 +361,29 @@ mod tests {
     }
 
     #[test]
+    fn member_of_deleted_group_overtakes_again_only_after_it_has_joined_the_new_one() {
+        let late = generation_with_member(2, "b", None);
+        let tombstone = Record::ClassicGroup { group: late.group().clone(), value: None };
+        let records = vec![late.clone(), tombstone, generation_with_member(1, "", None)];
+        let taken = || {
+            let action = MemberAction::Assigned { id: "b".into(), generation: 2, partitions: vec![orders_name()] };
+            MemberEvent { member: member(2), action }
+        };
+        let rejoined = || {
+            (Fixture::new(INVARIANT).cluster().groups(0, 1, records.clone()))
+                .member(assigned(1, 1, vec![orders_name()]))
+                .member(taken())
+                .groups(3, 1, vec![late.clone()])
+        };
+        let verdict = |fixture: Fixture| {
+            let action = MemberAction::Revoked { partitions: vec![orders_name()], lost: false };
+            fixture.member(MemberEvent { member: member(1), action }).member(assigned(1, 2, vec![])).verdict
+        };
+        assert_eq!(verdict(rejoined()), Ok(()));
+        assert_violation(verdict(rejoined().member(taken())), "got orders-0 before it was revoked");
+    }
+
+    #[test]
     fn check_fails_when_partition_has_two_owners_after_migration() {
         let classic = generation_with_member(1, "", None);
         let tombstone = Record::ClassicGroup { group: classic.group().clone(), value: None };
