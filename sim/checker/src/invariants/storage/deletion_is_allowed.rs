@@ -10,6 +10,10 @@
 //! In a tiered topic the first rule is about the start of both tiers. `offloaded_records_are_stored` says how far a
 //! local log may go beyond it. Disabling tiered storage is a request to delete the records that are only in the store.
 //!
+//! DeleteRecords has no topic id, so a late request or a retry deletes from a topic that has since got the same name. That
+//! topic's deletion must be the work of the request's handler. An acknowledgement says nothing about a topic if an earlier one
+//! of its name has been deleted from as far. `deletions_match_request` still judges that response on the broker.
+//!
 //! One deletion can have both limits as its cause. A record need not be old if `retention.bytes` remain without it.
 //!
 //! The first broker to delete a record must go by its own `cleanup.policy` and retention limits. The others may follow it
@@ -25,9 +29,11 @@ use crate::{
     time::{SimTime, whole_millis},
 };
 use broker_events::{ReplicaEvent, TierEvent};
-use collections::SortedMap;
+use client::PartitionName;
+use collections::{SortedMap, SortedSet};
 use metadata::config::{ConfigValue, TopicKey, topic_keys};
 use protocol::ids::{BrokerId, Offset, TopicId, TopicPartition};
+use protocol::messages::DeleteRecordsRequest;
 use protocol::topic_name::SHARE_STATE_TOPIC;
 use std::{ops::Range, time::Duration};
 use storage::event::{AppendOrigin, LogEvent};
@@ -35,6 +41,9 @@ use storage::event::{AppendOrigin, LogEvent};
 /// How long after it was sent a DeleteRecords request may take effect. The client retries for 10
 /// seconds, and the network and paused brokers add delay.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(40);
+
+/// The offset that stands for the high watermark in a DeleteRecords request.
+const HIGH_WATERMARK: i64 = -1;
 
 /// Checks every change of a log start offset against retention and DeleteRecords requests.
 pub const INVARIANT: Invariant = Invariant {
@@ -54,6 +63,8 @@ pub const INVARIANT: Invariant = Invariant {
 struct DeletionIsAllowed {
     /// The highest offset that DeleteRecords has requested for each partition.
     requested: SortedMap<TopicPartition, Offset>,
+    /// The partitions that such requests have named, whether or not they existed at the time.
+    requested_names: SortedSet<PartitionName>,
     /// The time until which a request to delete all committed records may still take effect.
     delete_all_until: SortedMap<TopicPartition, SimTime>,
     /// The send time of each unacknowledged record.
@@ -219,7 +230,11 @@ impl DeletionIsAllowed {
         if self.delete_all_until.get(&tp).is_some_and(|until| ledger.now <= *until) {
             self.note_request(tp, to);
         }
-        let requested = self.requested.get(&tp).is_some_and(|requested| *requested >= to);
+        if !self.is_requested(tp, to) && self.is_handling_request(ledger, tp, to) {
+            runtime::mark!("DeleteRecords deletes from a topic that is newer than the operator's call");
+            self.note_request(tp, to);
+        }
+        let requested = self.is_requested(tp, to);
         // A follower deletes up to its leader's log start offset, and may keep fewer bytes because its segment
         // boundaries differ.
         let is_first = self.max_deleted.get(&tp).is_none_or(|max_deleted| *max_deleted < to);
@@ -242,9 +257,45 @@ impl DeletionIsAllowed {
         }
     }
 
+    fn is_requested(&self, tp: TopicPartition, to: Offset) -> bool {
+        self.requested.get(&tp).is_some_and(|requested| *requested >= to)
+    }
+
+    /// Returns whether the running handler serves an operator's request that covers a deletion by the name of its topic.
+    fn is_handling_request(&self, ledger: &Ledger, tp: TopicPartition, to: Offset) -> bool {
+        let Some(running) = ledger.requests.running() else { return false };
+        let Some(request) = running.request::<DeleteRecordsRequest>() else { return false };
+        let is_own_name = |name: &str| ledger.metadata.topic_ids(name).contains(&tp.topic_id);
+        if !self.requested_names.iter().any(|name| name.partition == tp.partition && is_own_name(&name.topic)) {
+            return false;
+        }
+
+        let topics = request.topics.iter().filter(|topic| is_own_name(&topic.name));
+        let mut partitions = topics.flat_map(|topic| &topic.partitions);
+        partitions.any(|asked| {
+            asked.partition_index == tp.partition.0 && (asked.offset == HIGH_WATERMARK || asked.offset >= to.0)
+        })
+    }
+
+    /// Returns whether an acknowledgement may be about an earlier topic that had the same name as that of `current`.
+    fn may_concern_predecessor(
+        &self,
+        ledger: &Ledger,
+        name: &PartitionName,
+        current: TopicPartition,
+        low_watermark: Offset,
+    ) -> bool {
+        let topic_ids = ledger.metadata.topic_ids(&name.topic);
+        topic_ids.iter().filter(|topic_id| **topic_id != current.topic_id).any(|&topic_id| {
+            let predecessor = TopicPartition { topic_id, partition: current.partition };
+            self.max_deleted.get(&predecessor).is_some_and(|deleted| *deleted >= low_watermark)
+        })
+    }
+
     fn client_event(&mut self, ledger: &Ledger, event: &ClientEvent, at: SimTime) {
         match event {
             ClientEvent::DeletionInvoked { tp, before } => {
+                self.requested_names.insert(tp.clone());
                 let Some(tp) = ledger.metadata.resolve_name(tp) else { return };
                 match before {
                     Some(before) => self.note_request(tp, *before),
@@ -253,9 +304,11 @@ impl DeletionIsAllowed {
                     }
                 }
             }
-            ClientEvent::DeletionAcknowledged { tp, low_watermark } => {
-                let Some(tp) = ledger.metadata.resolve_name(tp) else { return };
-                self.raise_min_start(ledger, tp, *low_watermark);
+            ClientEvent::DeletionAcknowledged { tp: name, low_watermark } => {
+                let Some(tp) = ledger.metadata.resolve_name(name) else { return };
+                if !self.may_concern_predecessor(ledger, name, tp, *low_watermark) {
+                    self.raise_min_start(ledger, tp, *low_watermark);
+                }
             }
             ClientEvent::SendInvoked { tag, .. } => {
                 self.sent_at.insert(*tag, at);
@@ -437,9 +490,19 @@ impl Check for DeletionIsAllowed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assert_violation, elected, orders, orders_name, timed_batch};
+    use crate::invariants::fixture::{
+        Fixture, assert_violation, elected, messages, orders, orders_name, partition_of, set, timed_batch,
+    };
     use metadata::record::ConfigResource;
     use metadata::record::Record;
+    use protocol::{
+        api::Plane,
+        ids::{LeaderEpoch, PartitionEpoch},
+        messages::{
+            delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
+            topic_name,
+        },
+    };
 
     fn to(offset: i64) -> LogEvent {
         leaves(offset, 0)
@@ -457,7 +520,11 @@ mod tests {
 
     /// Three records, of which two are committed.
     fn three_records() -> Fixture {
-        let mut fixture = Fixture::new(INVARIANT).cluster();
+        three_records_after(Fixture::new(INVARIANT))
+    }
+
+    fn three_records_after(fixture: Fixture) -> Fixture {
+        let mut fixture = fixture.cluster();
         // No service takes part, whose records could be older than the default retention.
         fixture.ledger.setup.untagged_topics = Some(Default::default());
         let fixture = (0..3).fold(fixture, |fixture, offset| fixture.append(1, offset, 0, 9, AppendOrigin::Leader));
@@ -474,6 +541,55 @@ mod tests {
         assert_violation(requested(Some(1)).log(1, to(2)).verdict, "no client requested it");
         assert_violation(three_records().log(1, to(1)).verdict, "no client requested it");
         assert_eq!(three_records().record(retention("retention.ms", "100")).log(1, to(1)).verdict, Ok(()));
+    }
+
+    #[test]
+    fn request_covers_newer_topic_only_with_what_its_handler_deletes() {
+        let invoked = || {
+            let invocation = ClientEvent::DeletionInvoked { tp: orders_name(), before: None };
+            three_records_after(Fixture::new(INVARIANT).client(invocation))
+        };
+        let handling = |fixture: Fixture, offset: i64| {
+            let asked = DeleteRecordsPartition::default().with_offset(offset);
+            let asked = DeleteRecordsTopic::default().with_name(topic_name("orders")).with_partitions(vec![asked]);
+            let request = DeleteRecordsRequest::default().with_topics(vec![asked]);
+            fixture.receive(1, 0, Plane::Client, &messages(2, &request, None))
+        };
+        assert_eq!(handling(invoked(), HIGH_WATERMARK).log(1, to(2)).verdict, Ok(()));
+        // A follower repeats the deletion.
+        assert_eq!(handling(invoked(), 2).log(1, to(2)).suspend(1).log(2, to(2)).verdict, Ok(()));
+
+        assert_violation(handling(invoked(), 1).log(1, to(2)).verdict, "no client requested it");
+        assert_violation(invoked().log(1, to(2)).verdict, "no client requested it");
+        // The sender is not the operator.
+        assert_violation(handling(three_records(), 2).log(1, to(2)).verdict, "no client requested it");
+    }
+
+    #[test]
+    fn acknowledgement_binds_new_topic_unless_its_predecessor_has_deleted_as_far() {
+        let verdict = |deleted| {
+            let topic_id = TopicId(uuid::Uuid::from_u128(8));
+            let successor = TopicPartition { topic_id, ..orders() };
+            let became_leader = ReplicaEvent::BecameLeader {
+                partition: successor,
+                leader_epoch: LeaderEpoch(1),
+                partition_epoch: PartitionEpoch(1),
+                isr: set(&[1, 2, 3]),
+                leader_epoch_start_offset: Offset(0),
+                producers: Vec::new(),
+                high_watermark: Offset(0),
+            };
+            requested(Some(2))
+                .log(1, to(deleted))
+                .record(Record::RemoveTopic { topic_id: orders().topic_id })
+                .record(Record::Topic { name: "orders".into(), topic_id })
+                .record(partition_of(successor, &[1, 2, 3]))
+                .client(ClientEvent::DeletionAcknowledged { tp: orders_name(), low_watermark: Offset(2) })
+                .replica(2, became_leader)
+                .verdict
+        };
+        assert_eq!(verdict(2), Ok(()));
+        assert_violation(verdict(1), "became leader with log start offset 0");
     }
 
     #[test]
