@@ -252,6 +252,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "full-group-evicts-own-member",
+        source: "KIP-389, GroupMetadataManager.acceptJoiningMember",
+        about: "a full classic group removes one of its own members that rejoins to start a rebalance",
+        expected: &["group_coordinator_matches_model", "errors_are_justified", "panic"],
+        seeds_max: 3000,
+    },
+    Mutant {
         name: "session-expires-during-join",
         source: "KAFKA-9232, ClassicGroupMember.hasSatisfiedHeartbeat",
         about: "a classic group removes a member that sends no heartbeats because its JoinGroup or SyncGroup waits",

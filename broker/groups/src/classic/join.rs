@@ -96,6 +96,7 @@ impl ClassicGroup {
     ///
     /// In `PreparingRebalance` the limit applies to pending joins rather than members, so a group that was loaded with
     /// too many members drops those that rejoin last.
+    #[mutant("full-group-evicts-own-member", known.is_some() => false)]
     fn has_room_for(&self, member: &MemberId) -> bool {
         let known = self.members.get(member);
         match self.state {

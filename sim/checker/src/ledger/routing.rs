@@ -72,12 +72,12 @@ impl Ledger {
             AnyEvent::ShareClient(event) => self.shares.client_event(event),
             AnyEvent::Member(event) => self.reads.member_event(event),
             AnyEvent::Exchange(exchange) => self.sessions.observe(node, exchange, &self.setup, &self.health, self.now),
+            AnyEvent::GroupOperation(event) => self.sessions.group_operation(event, self.now),
             AnyEvent::Transaction(_)
             | AnyEvent::ClientDecision(_)
             | AnyEvent::Tenant(_)
             | AnyEvent::Mirror(_)
             | AnyEvent::Handler(_)
-            | AnyEvent::GroupOperation(_)
             | AnyEvent::Inspection(_) => {}
         }
 

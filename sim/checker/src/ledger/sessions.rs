@@ -1,13 +1,15 @@
 //! Pure. What the requests of well-behaved clients say about them: how many of each API they have sent, and when each
-//! group member last spoke.
+//! group member last spoke. It also notes when a full group has removed a member, which may never get that response.
 
 use super::{Health, RunSetup};
 use crate::{
     event::{Entry, Exchange},
     time::SimTime,
 };
+use broker_events::GroupOperationEvent;
 use client::connection::RequestStage;
 use collections::SortedMap;
+use groups::decision::{Decision, RemovalReason};
 use metadata::config::{broker_keys, group_keys};
 use metadata::image::Image;
 use metadata::record::{ConfigResource, Record};
@@ -55,6 +57,8 @@ pub struct MemberSession {
     pub confirmed_by: Option<protocol::ids::BrokerId>,
     /// Whether it has asked to leave.
     pub has_left: bool,
+    /// When a coordinator last removed it because it rejoined a full group (KIP-389).
+    pub displaced_at: Option<SimTime>,
     /// Whether it has a `group.instance.id`.
     pub is_static: bool,
     /// The number of heartbeats with member epoch 0 that have got no response.
@@ -136,6 +140,19 @@ impl ClientSessions {
             let group = self.groups.entry(group.clone()).or_default();
             if let Some(timeout_ms) = value.as_deref().and_then(|value| value.parse().ok()) {
                 group.add_session_timeout(Duration::from_millis(timeout_ms));
+            }
+        }
+    }
+
+    /// Follows the removals from full groups, which `group_coordinator_matches_model` judges.
+    pub(super) fn group_operation(&mut self, event: &GroupOperationEvent, now: SimTime) {
+        let GroupOperationEvent::Ended { decisions, .. } = event else { return };
+        for decision in decisions {
+            if let Decision::MemberRemoved { member, reason: RemovalReason::GroupFull { .. } } = &decision.what
+                && let Some(group) = self.groups.get_mut(&*decision.group)
+                && let Some(session) = group.members.get_mut(&*member.id)
+            {
+                session.displaced_at = Some(now);
             }
         }
     }

@@ -7,6 +7,9 @@
 //! cause to reject a batch outside a transaction. The workloads `raw` and `tenant` provoke errors on purpose, so their
 //! requests are not checked.
 //!
+//! A classic group removes a member that rejoins after others have filled it (KIP-389). That justifies `UNKNOWN_MEMBER_ID`
+//! until a heartbeat of the member succeeds again. `group_coordinator_matches_model` judges the removal.
+//!
 //! A cause need only be possible, and some are broad. For example, any fault of a broker justifies its
 //! `NOT_COORDINATOR`. A code that the table lists as an ordinary answer of an API needs no cause there: mostly a reference
 //! model judges it. No cause justifies one of the [`fatal`] errors.
@@ -124,14 +127,18 @@ mod tests {
     use crate::{
         event::ClusterEvent,
         invariants::fixture::{
-            Fixture, assert_violation, assignment, classic_heartbeat, classic_join, classic_sync, consumer_join,
-            elected, in_sync, init_producer_id, list_groups, list_offsets, messages, orders, producer, transaction,
-            unknown_member,
+            Fixture, STATE_PARTITION, assert_violation, assignment, classic_heartbeat, classic_join, classic_sync,
+            consumer_join, elected, in_sync, init_producer_id, list_groups, list_offsets, messages, orders, producer,
+            transaction, unknown_member,
         },
         time::SECOND,
     };
-    use broker_events::{DirectoryAction, ReplicaEvent};
-    use groups::record::Record;
+    use broker_events::{DirectoryAction, GroupOperationEvent, ReplicaEvent};
+    use groups::{
+        decision::{Decision, GroupDecision, GroupMember, RemovalReason},
+        record::Record,
+        shard::GroupType,
+    };
     use metadata::config::Properties;
     use protocol::messages::{
         GroupId, JoinGroupRequest, JoinGroupResponse, OffsetFetchRequest, OffsetFetchResponse, ShareFetchRequest,
@@ -141,8 +148,9 @@ mod tests {
     };
     use protocol::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
     use protocol::{
+        coordinator::CoordinatorTime,
         error_code::ErrorCode,
-        ids::{BrokerId, Offset},
+        ids::{BrokerId, MonotonicMillis, Offset, WallMillis},
         transaction::TRANSACTION_STATE_TOPIC,
     };
     use transactions::metadata::TransactionState;
@@ -311,6 +319,33 @@ mod tests {
         assert_violation(verdict(joined(2).exchange(2, classic_sync("a")), 2), "got UNKNOWN_MEMBER_ID");
         // The coordinator has not changed.
         assert_violation(verdict(joined(1), 1), "got UNKNOWN_MEMBER_ID");
+    }
+
+    #[test]
+    fn check_allows_unknown_member_only_after_full_group_has_removed_it() {
+        let confirm = |fixture: Fixture| fixture.exchange(1, classic_heartbeat(ErrorCode::None));
+        let removed = |id: &str, reason: RemovalReason| {
+            let mut fixture = Fixture::new(INVARIANT).coordinator(OFFSETS_TOPIC).wait(5).exchange(1, classic_join());
+            fixture.ledger.sessions.groups.get_mut("readers").unwrap().timeout_min = Some(60 * SECOND);
+
+            let member = GroupMember { id: id.into(), ..GroupMember::default() };
+            let what = Decision::MemberRemoved { member, reason };
+            let ended = GroupOperationEvent::Ended {
+                partition: STATE_PARTITION,
+                clock: CoordinatorTime { now: MonotonicMillis(0), wall: WallMillis(0), expiry: WallMillis(0) },
+                is_appended: true,
+                responses: 1,
+                decisions: vec![GroupDecision { group: "readers".into(), group_type: GroupType::Classic, what }],
+            };
+            confirm(fixture).observe(1, AnyEvent::GroupOperation(&ended))
+        };
+        let full = || RemovalReason::GroupFull { size_max: 1 };
+        let verdict = |fixture: Fixture| fixture.exchange(1, classic_heartbeat(ErrorCode::UnknownMemberId)).verdict;
+
+        assert_eq!(verdict(removed("a", full())), Ok(()));
+        assert_violation(verdict(removed("b", full())), "got UNKNOWN_MEMBER_ID");
+        assert_violation(verdict(removed("a", RemovalReason::Left(None))), "got UNKNOWN_MEMBER_ID");
+        assert_violation(verdict(confirm(removed("a", full()))), "got UNKNOWN_MEMBER_ID");
     }
 
     #[test]

@@ -441,7 +441,8 @@ impl<'a> ErrorResponse<'a> {
             || group.members.values().any(|member| is_silent(member.spoke_at))
     }
 
-    /// A member stays for at least its shortest timeout after a heartbeat, unless it owes a revocation or a SyncGroup.
+    /// A member stays for at least its shortest timeout after a heartbeat, unless it owes a revocation or a SyncGroup,
+    /// or rejoins after others have filled its group.
     fn may_be_removed(&self) -> bool {
         let ledger = self.ledger;
         let Some((group, id)) = self.entry.group.zip(self.exchange.member()) else { return true };
@@ -464,6 +465,12 @@ impl<'a> ErrorResponse<'a> {
             || member.confirmed_at.is_none_or(|at| ledger.now >= at + timeout || leads_since >= at)
             || last.is_some_and(|current| !current.pending_revocation.is_empty());
         if has_other_reason {
+            return true;
+        }
+
+        // A later heartbeat can succeed at a new coordinator, which has loaded the member from the log.
+        if member.displaced_at.is_some() && member.displaced_at >= member.confirmed_at {
+            runtime::mark!("a member that a full group has removed is unknown before its timeouts");
             return true;
         }
 

@@ -53,7 +53,7 @@ pub(super) enum Cause {
     CompactedTopic,
     /// The members of the group, or its topics, have changed.
     Rebalance,
-    /// The member has left, or one of its timeouts may have expired.
+    /// The member has left, a full group has removed it, or one of its timeouts may have expired.
     MemberRemoved,
     /// Another process may have the same `group.instance.id`.
     StaticMember,
