@@ -270,9 +270,40 @@ async fn cut_torn_tail(log: &Log, torn: Vec<(Offset, u64)>) -> Result<u64, LogEr
         remove_segment(disk, directory, *base)?;
     }
     disk.sync_directory(directory).await.map_err(failed)?;
+    cut_active_segment(log).await?;
+    Ok(copy.size())
+}
+
+/// Durably truncates the file of the active segment to its intact batches.
+///
+/// If the process is killed before the fsync, the next one finds no torn write, although a power loss could still bring it
+/// back, after newer records. A truncation marker makes that process sync the file. The marker itself needs no fsync,
+/// because a power loss leaves nothing unsynced.
+#[mutant("torn-tail-is-cut-without-marker", log.truncated_to.is_none() => false)]
+async fn cut_active_segment(log: &Log) -> Result<(), LogError> {
+    let disk = &log.disk;
+    let directory = &*log.directory;
+    let marker = Marker::Truncated(log.log_end_offset());
+    let needs_marker = log.truncated_to.is_none();
+    if needs_marker {
+        match marker.create(disk, directory) {
+            Ok(_) => {}
+            // A node must start on a full disk.
+            Err(error) if error.is_disk_full() => tracing::warn!(%error, "failed to create the truncation marker file"),
+            Err(error) => return Err(error),
+        }
+    }
+
+    let failed = |error| LogError::io("truncate", directory, error);
     log.active().file.truncate(log.active().size).map_err(failed)?;
     log.active().file.sync().await.map_err(failed)?;
-    Ok(copy.size())
+
+    if needs_marker {
+        marker.remove(disk, directory)?;
+        // A marker that came back after a power loss would overrule the recovery point of a later flush.
+        log.durability.dir_changed();
+    }
+    Ok(())
 }
 
 fn emit_opened(log: &Log, truncated_bytes: u64) {

@@ -117,6 +117,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 2000,
     },
     Mutant {
+        name: "torn-tail-is-cut-without-marker",
+        source: "LogSegment.recover",
+        about: "if a broker is killed while log recovery cuts off a torn write, its next process does not sync the cut",
+        expected: &["promises_are_durable"],
+        seeds_max: 20_000,
+    },
+    Mutant {
         name: "fetch-before-truncation-sync",
         source: "KIP-966",
         about: "a follower reports its new log end offset before its truncation is durable",

@@ -663,3 +663,31 @@ fn recovery_syncs_truncation_that_crashed_process_has_not() {
         });
     }
 }
+
+#[test]
+fn recovery_syncs_cut_of_torn_tail_that_killed_recovery_has_not() {
+    simulated(1, |disk, device| async move {
+        drop(written_back_log(&disk).await);
+        let path = format!("{DIRECTORY}/{:020}.log", 0);
+        let segment = disk.open(&path, runtime::disk::OpenMode::Existing).expect("file should exist");
+        segment.append(&[0xff; 100]).expect("disk is healthy");
+        segment.sync().await.expect("disk is healthy");
+
+        let has_unsynced_cut = || device.file_image(&path).expect("file should exist").has_unsynced_truncation;
+        let cut_begins = async {
+            // A simulated fsync takes at least twice as long as this step.
+            while !has_unsynced_cut() {
+                sleep_until_ns(now_ns() + 50_000).await;
+            }
+        };
+        let is_interrupted = runtime::select! {
+            () = cut_begins => true,
+            _ = open(&disk, tiny_config(), CHECK_ALL) => false,
+        };
+        assert!(is_interrupted && has_unsynced_cut());
+
+        let log = open(&disk, tiny_config(), CHECK_ALL).await.expect("log should open");
+        assert_eq!(base_offsets(&log), [0, 2, 4]);
+        assert!(!has_unsynced_cut());
+    });
+}
