@@ -13,6 +13,8 @@
 //! - A replica or a client has to read a corrupt batch of the leader, and all intact copies are outside the core.
 //! - Its ISR has to change, and a fault delays the leader's request for that.
 //! - A member of its ISR has a slow disk or link. That member stays in the ISR, and delays every commit.
+//! - The syncs of its leader stall, and a commit needs them: the ISR lies on one machine, or `flush.messages` is set. The
+//!   leader keeps its role, because a simulated stall, unlike a hang, does not make its log directory time out.
 //! - A faulty broker gives the client metadata without the partition or its leader. The client may keep asking that
 //!   broker.
 //!
@@ -23,7 +25,10 @@ use crate::{
     ledger::{Availability, BACKOFF, Ledger, faults::Obstacle},
     time::SimTime,
 };
-use metadata::{config::RecoveryStrategy, image::PartitionImage};
+use metadata::{
+    config::{RecoveryStrategy, topic_keys::FLUSH_MESSAGES},
+    image::PartitionImage,
+};
 use protocol::{
     api::{self, ApiKey},
     ids::{BrokerId, TopicPartition},
@@ -170,6 +175,10 @@ impl Faulted<'_> {
         if self.obstacles.iter().any(|obstacle| obstacle.slows_replication(leader, &state.isr)) {
             return false;
         }
+        if self.waits_for_stalled_sync(tp, state) {
+            runtime::mark!("a commit waits for a stalled sync of the leader");
+            return false;
+        }
         let outside = self.nodes_outside_core(state);
         if self.is_isr_change_blocked(state, &outside) {
             return false;
@@ -191,6 +200,20 @@ impl Faulted<'_> {
     /// Returns the leader of a partition, unless it must be replaced.
     fn leader(&self, state: &PartitionImage) -> Option<BrokerId> {
         state.leader.filter(|id| self.may_keep_session(*id))
+    }
+
+    /// Returns whether a leader that keeps its role must sync its log before it commits, and its syncs stall. A follower
+    /// whose syncs stall is no such reason, because it leaves the ISR.
+    fn waits_for_stalled_sync(&self, tp: TopicPartition, state: &PartitionImage) -> bool {
+        let Some(leader) = self.leader(state) else { return false };
+        if !self.obstacles.iter().any(|it| it.kind == FaultKind::DiskStall && it.nodes.contains(&leader)) {
+            return false;
+        }
+
+        let machines = self.ledger.machines();
+        let flush_intervals = self.ledger.configs().recent_topic_values(leader, tp.topic_id, FLUSH_MESSAGES);
+        let forces_flushes = flush_intervals.iter().any(|count| *count < FLUSH_MESSAGES.default_value());
+        forces_flushes || machines.must_sync(&state.isr) || machines.may_sync_for_move(leader, tp)
     }
 
     fn has_faulty_link(&self, from: Option<BrokerId>, to: BrokerId) -> bool {
@@ -422,7 +445,7 @@ mod tests {
         invariants::fixture::{Fixture, activated, elected, in_sync, orders, register},
     };
     use Impairment::{Cut, Delay, Link, Messages, Nodes};
-    use metadata::record::Record;
+    use metadata::record::{ConfigResource, Record};
     use protocol::ids::Offset;
     use storage::event::AppendOrigin;
 
@@ -516,6 +539,22 @@ mod tests {
             incarnation_id.0 = uuid::Uuid::from_u128(33);
         }
         assert_eq!(status(shrunk().record(restart)), Missing, "the follower has a new broker epoch");
+    }
+
+    #[test]
+    fn core_is_missing_only_when_commit_needs_stalled_sync_of_leader() {
+        let stalled = |node, machines: &[&str]| {
+            let kind = FaultKind::DiskStall;
+            let stall = ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Nodes(vec![node]) };
+            under(&[]).on_machines(machines).inject(stall)
+        };
+        assert_eq!(status(stalled(1, &["a", "a", "a"])), Missing);
+        assert_eq!(status(stalled(2, &["a", "a", "a"])), Ready, "a follower leaves the ISR");
+        assert_eq!(status(stalled(1, &["a", "a", "b"])), Ready, "a commit needs no sync");
+
+        let resource = ConfigResource::Topic("orders".into());
+        let flush = Record::Config { resource, name: "flush.messages".into(), value: Some("1".into()) };
+        assert_eq!(status(stalled(1, &["a", "a", "b"]).record(flush)), Missing);
     }
 
     #[test]
