@@ -26,6 +26,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 2000,
     },
     Mutant {
+        name: "placeholder-removal-is-not-synced",
+        source: "KIP-966, unclean recovery",
+        about: "a power loss makes an empty log a placeholder again, so unclean recovery waits for an operator",
+        expected: &["settles"],
+        seeds_max: 2000,
+    },
+    Mutant {
         name: "append-after-failure",
         source: "KAFKA-3955, KIP-112",
         about: "a log accepts appends after a failed write",

@@ -50,7 +50,8 @@ impl PendingFlush {
 }
 
 impl Replica {
-    /// Completes a truncation's sync even if the handle is dropped. The log rejects appends until then.
+    /// Completes a sync even if the handle is dropped. A follower fetches nothing until then, and after a truncation the
+    /// log rejects appends.
     pub(super) fn spawn_sync(&mut self, durable: SyncTask) -> JoinHandle<()> {
         self.activity.begin_sync();
         let partition = self.partition();

@@ -90,11 +90,8 @@ impl Replica {
             observe::emit(|| ReplicaEvent::OutOfService { partition: self.id, is_leader: true, reason });
             return UpdateResult::BehindLog;
         }
-        // No periodic job depends on the marker, and a failover updates every idle replica.
-        if update.leader.is_some()
-            && let Err(error) = self.log.untracked().set_placeholder(false)
-        {
-            self.fail(&error);
+        if update.leader.is_some() {
+            self.remove_placeholder_marker();
         }
         let isr = self.state.isr();
         let was_elected = self.state.is_elected();
@@ -126,6 +123,24 @@ impl Replica {
                 }
                 UpdateResult::Follows { new_epoch, leader_epoch, leader }
             }
+        }
+    }
+
+    /// Makes a placeholder an ordinary log, because the partition has a leader. The replica neither fetches nor leads
+    /// until that is durable. Nothing else flushes an empty log, so a power loss could bring the marker back at any later
+    /// time, and unclean recovery would wait for a missing log that does not exist.
+    #[mutant("placeholder-removal-is-not-synced", self.log.is_placeholder() => false)]
+    fn remove_placeholder_marker(&mut self) {
+        let was_placeholder = self.log.is_placeholder();
+        // No periodic job depends on the marker, and a failover updates every idle replica.
+        if let Err(error) = self.log.untracked().set_placeholder(false) {
+            self.fail(&error);
+            return;
+        }
+
+        if was_placeholder {
+            let durable = self.log.flush();
+            drop(self.spawn_sync(durable));
         }
     }
 
