@@ -43,7 +43,7 @@ pub const ALL: &[Mutant] = &[
         name: "recovery-waits-for-every-replica",
         source: "KIP-966, LastKnownELR",
         about: "unclean recovery waits for a replica that left the ISR long ago, such as one in maintenance",
-        expected: &["outage_exceeds_kafka"],
+        expected: &["outage_exceeds_kafka", "settles"],
         seeds_max: 1000,
     },
     Mutant {

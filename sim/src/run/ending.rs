@@ -568,8 +568,8 @@ impl Runner {
     }
 
     /// Requests an unclean election for each leaderless partition without a live ISR member, as an operator would, and
-    /// accepts the data loss. A repetition covers only the partitions that wait for a missing log directory, whose
-    /// brokers may have returned too late for the first request.
+    /// accepts the data loss. The first request can come before the controller has noticed a failure, or before the
+    /// brokers have returned. A repetition covers only the partitions for which the controller is right to wait.
     fn elect_unclean_leaders(&mut self, is_repeated: bool) {
         let ledger = self.cluster.ledger();
         // If an ISR member is running, the controller must elect it without help.
@@ -577,15 +577,34 @@ impl Runner {
         let names: Vec<PartitionName> = (ledger.metadata.image.topics().flat_map(partitions_of))
             .filter(|(tp, ..)| self.scenario.budget() == Budget::Beyond || ledger.guarantees.given_up().contains(tp))
             .filter(|(.., state)| state.leader.is_none() && !state.isr.iter().any(may_lead))
-            .filter(|(.., state)| {
-                !is_repeated || state.replicas.iter().any(|id| !ledger.metadata.image.is_online(state, *id))
-            })
+            .filter(|(tp, _, state)| !is_repeated || self.waits_for_operator(&ledger, *tp, state))
             .map(|(_, name, _)| name)
             .collect();
         drop(ledger);
         for name in names {
             workloads::operate(&mut self.cluster, AdminOperation::ElectUncleanly(name));
         }
+    }
+
+    /// Returns whether a partition without a leader waits for a missing log directory, for a lost node that had all
+    /// committed records, or because of `unclean.recovery.strategy=None`. A lost node that had fallen behind is no reason
+    /// to wait, as the mutant `recovery-waits-for-every-replica` does.
+    fn waits_for_operator(&self, ledger: &Ledger, tp: TopicPartition, state: &PartitionImage) -> bool {
+        if state.replicas.iter().any(|id| !ledger.metadata.image.is_online(state, *id)) {
+            return true;
+        }
+        // The controller must elect an only replica, or a member of the ISR or the ELR, as soon as it returns.
+        let is_lost = |id: &BrokerId| self.cluster.is_lost(id.0);
+        if state.replicas.len() == 1 || !state.isr.iter().chain(&state.elr).all(is_lost) {
+            return false;
+        }
+
+        let has_lost_member = state.replicas.iter().any(|id| is_lost(id) && state.had_all_committed(*id));
+        let waits_for_lost_node = has_lost_member && !ledger.replication().enables_unclean_election(tp);
+        let waits_for_request = ledger.replication().disables_unclean_recovery(tp);
+        runtime::mark!(waits_for_lost_node, "the operator returns to a partition that waits for a lost node");
+        runtime::mark!(waits_for_request, "the operator returns to a partition with the recovery strategy None");
+        waits_for_lost_node || waits_for_request
     }
 
     /// Removes the throttles that the timeline has left, or that a request has set again after it had timed out.

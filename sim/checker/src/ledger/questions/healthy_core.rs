@@ -25,10 +25,7 @@ use crate::{
     ledger::{Availability, BACKOFF, Ledger, faults::Obstacle},
     time::SimTime,
 };
-use metadata::{
-    config::{RecoveryStrategy, topic_keys::FLUSH_MESSAGES},
-    image::PartitionImage,
-};
+use metadata::{config::topic_keys::FLUSH_MESSAGES, image::PartitionImage};
 use protocol::{
     api::{self, ApiKey},
     ids::{BrokerId, TopicPartition},
@@ -288,8 +285,7 @@ impl Faulted<'_> {
             return NeededNodes::at_least(1, electable);
         }
 
-        let mut configs = self.ledger.replication().election_configs(tp);
-        if configs.any(|config| config.unclean_recovery_strategy == RecoveryStrategy::None) {
+        if self.ledger.replication().disables_unclean_recovery(tp) {
             return None;
         }
         // Without an ISR and an ELR, the election compares the logs of all replicas (KIP-966).

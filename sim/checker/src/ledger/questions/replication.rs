@@ -67,6 +67,11 @@ impl<'a> ReplicationView<'a> {
         self.election_configs(tp).any(|config| config.unclean_recovery_strategy == RecoveryStrategy::Aggressive)
     }
 
+    /// Returns whether the topic has `unclean.recovery.strategy=None`, so that an unclean election needs an operator.
+    pub fn disables_unclean_recovery(self, tp: TopicPartition) -> bool {
+        self.election_configs(tp).any(|config| config.unclean_recovery_strategy == RecoveryStrategy::None)
+    }
+
     /// Returns the config of the partition's topic on each controller.
     pub(super) fn election_configs(self, tp: TopicPartition) -> impl Iterator<Item = ElectionConfig> {
         let ledger = self.ledger;
