@@ -9,8 +9,8 @@
 //! A replica in the LastKnownELR whose partition directory was removed reports a placeholder too. Unclean recovery
 //! then waits for all other replicas, instead of taking the empty log for that of a partition without records.
 //!
-//! A log stays a placeholder until its broker sees a leader. If the broker is down for as long as there is one, the next
-//! unclean recovery takes the log for a missing one, and waits for an operator.
+//! A log stays a placeholder until its broker sees a leader. The marker has no leader epoch, so nothing tells whether a
+//! leader has come and gone since. `docs/failures.md` describes the resulting limit.
 //!
 //! A full disk does not fail the log directory here: the creation is retried.
 //!
