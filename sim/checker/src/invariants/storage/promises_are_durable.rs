@@ -9,7 +9,8 @@
 //! | [`logs`] | Those that concern one log of a broker |
 //! | This one | Those that concern a whole disk, and every rename of a file |
 //!
-//! A file that an injected fault has hit is exempt from the rules that read it.
+//! A file that an injected fault has hit is exempt from the rules that read it. The clean shutdown file promises nothing
+//! about a future log, because the next start deletes that without reading it.
 
 mod logs;
 mod raft;

@@ -7,7 +7,7 @@ use super::{LastCheckpoint, entry_of, parse_checkpoint, require, require_if_pres
 use crate::event::{DirectoryImage, LogAction};
 use protocol::ids::Offset;
 use std::sync::Arc;
-use storage::{EpochEntry, LeaderEpochs, checkpoint};
+use storage::{EpochEntry, LeaderEpochs, checkpoint, directory};
 
 const EPOCHS: &str = "leader-epoch-checkpoint";
 const TOPIC_ID: &str = "partition.metadata";
@@ -97,7 +97,12 @@ fn require_writable(
     require(log, TOPIC_ID)?;
     require(root, "meta.properties")?;
     if root.durable_file(CLEAN_SHUTDOWN).is_some() {
-        return Err(format!("the removal of {CLEAN_SHUTDOWN} is not synced"));
+        // A shutdown does not wait for a move or a repair. The file proves nothing about a future log, which the next start
+        // deletes. A copy that replaces its log is judged again at its next append.
+        if !directory::is_future(&log.path) {
+            return Err(format!("the removal of {CLEAN_SHUTDOWN} is not synced"));
+        }
+        runtime::mark!("a future log gets its first records after a clean shutdown");
     }
     require_truncated(log)?;
 

@@ -172,6 +172,19 @@ fn first_append_needs_durable_identity_and_no_stale_proof() {
 }
 
 #[test]
+fn clean_shutdown_file_forbids_first_append_unless_log_is_future() {
+    let appends_to = |path: &str| {
+        let files = [segment(0, 0), synced("partition.metadata", "id")];
+        let log = DirectoryImage { path: path.to_owned(), ..directory(&files) };
+        let root = directory(&[synced("meta.properties", "id"), synced(".kafka_cleanshutdown", "{}")]);
+        on_log(LogAction::FirstAppends { base_offset: Offset(0), root }, log)
+    };
+    assert_eq!(appends_to("orders-0.00000000000000000000000000000abc-future"), Ok(()));
+    assert_violation(appends_to("orders-0"), "the removal of .kafka_cleanshutdown is not synced");
+    assert_violation(appends_to("orders-future-0"), "the removal of .kafka_cleanshutdown is not synced");
+}
+
+#[test]
 fn truncation_ends_only_when_nothing_can_come_back() {
     let ends = |log| on_log(LogAction::EndsTruncation, log);
     let kept = [segment(0, 2)];
