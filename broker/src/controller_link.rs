@@ -7,7 +7,7 @@
 //!
 //! A broker has several links, and the heartbeat link notifies the others of each active controller that it discovers.
 //! A lost host does not close its connections, and a forwarded request may time out before its own link detects the
-//! loss.
+//! loss. A heartbeat that has no response after one heartbeat interval starts a search for a successor.
 //!
 //! A caller's deadline ends only its own wait. A request that was sent fails early only if its connection closes, or
 //! another controller becomes active. The link abandons a connection when a request that no caller waits for any more
@@ -223,22 +223,27 @@ impl ControllerLink {
         R: Request,
         R::Response: ControllerResponse,
     {
-        self.call_with_retry(request, deadline, RetryPolicy::Always(ATTEMPT_TIMEOUT)).await
+        self.call_with_retry(request, deadline, RetryPolicy::Always(ATTEMPT_TIMEOUT), None).await
     }
 
     /// Like [`Self::call`], but gives up on a silent controller in time to reach its successor before the session
     /// expires there. The other third of the session is for the heartbeat interval and the discovery.
+    ///
+    /// The controllers may have a shorter `session_timeout` than this broker, so the link also looks for a successor
+    /// after each `interval` without a response. Kafka gives up on the request at that point (KAFKA-19294). This link
+    /// keeps waiting meanwhile, because the controller may only be slow.
     ///
     /// # Errors
     /// If the deadline passes first.
     pub async fn heartbeat(
         self: &Arc<Self>,
         request: &BrokerHeartbeatRequest,
+        interval: Duration,
         session_timeout: Duration,
         deadline: Instant,
     ) -> Result<BrokerHeartbeatResponse, ControllerLinkError> {
         let attempt = ATTEMPT_TIMEOUT.min(session_timeout * 2 / 3);
-        self.call_with_retry(request, deadline, RetryPolicy::Always(attempt)).await
+        self.call_with_retry(request, deadline, RetryPolicy::Always(attempt), Some(interval)).await
     }
 
     /// Like [`Self::call`], but retries only if the controller has certainly not processed the request: it returned
@@ -256,7 +261,7 @@ impl ControllerLink {
         R: Request,
         R::Response: ControllerResponse,
     {
-        self.call_with_retry(request, deadline, RetryPolicy::IfUnsent).await
+        self.call_with_retry(request, deadline, RetryPolicy::IfUnsent, None).await
     }
 
     async fn call_with_retry<R>(
@@ -264,6 +269,7 @@ impl ControllerLink {
         request: &R,
         deadline: Instant,
         retry: RetryPolicy,
+        search_interval: Option<Duration>,
     ) -> Result<R::Response, ControllerLinkError>
     where
         R: Request,
@@ -283,6 +289,11 @@ impl ControllerLink {
                 response = active.connection.call_with_timeout(request, attempt) => response,
                 () = self.wait_until_replaced(&active) => {
                     return Err(ControllerLinkError::Replaced { controller: active.id });
+                }
+                () = self.find_successor(&active, search_interval) => {
+                    runtime::mark!("heartbeat leaves a silent controller for its successor");
+                    self.abandon(&active);
+                    continue;
                 }
             };
             let cause = match response {
@@ -332,6 +343,20 @@ impl ControllerLink {
         // The wait cannot fail, because this link holds the sender.
         let _ = discovered.wait_for(|leader| leader.is_some_and(|leader| active.is_replaced_by(leader))).await;
         time::sleep(ATTEMPT_TIMEOUT).await;
+    }
+
+    /// Searches after each `interval`, and completes when a controller claims to lead in a later term than `silent`.
+    /// Never completes without an interval.
+    #[mutant("heartbeat-waits-for-lost-controller", term > silent.term => false)]
+    async fn find_successor(&self, silent: &ActiveConnection, interval: Option<Duration>) {
+        let Some(interval) = interval else { return std::future::pending().await };
+        loop {
+            time::sleep(interval).await;
+            let (term, _) = self.discover().await;
+            if term > silent.term {
+                return;
+            }
+        }
     }
 
     /// Sends no further request on a connection. It closes once no caller waits on it.

@@ -267,7 +267,7 @@ impl BrokerLifecycle {
     ) -> Duration {
         let interval = config.heartbeat_interval;
         let sent_at = time::now();
-        match link.heartbeat(request, config.session_timeout, sent_at + REQUEST_TIMEOUT).await {
+        match link.heartbeat(request, interval, config.session_timeout, sent_at + REQUEST_TIMEOUT).await {
             Ok(response) => match ErrorCode::from_wire(response.error_code) {
                 ErrorCode::None => {
                     self.contact.lock().on_accepted(sent_at);

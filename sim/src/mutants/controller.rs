@@ -149,6 +149,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 20,
     },
     Mutant {
+        name: "heartbeat-waits-for-lost-controller",
+        source: "KAFKA-19294",
+        about: "a broker waits for a lost controller until a successor with a shorter session timeout fences it",
+        expected: &["settles"],
+        seeds_max: 1000,
+    },
+    Mutant {
         name: "retries-dead-controller",
         source: "NodeToControllerChannelManagerImpl",
         about: "a broker keeps sending requests to its last controller, which is permanently lost",
