@@ -125,7 +125,7 @@ impl ClientLiveness {
             }) => {
                 let Some(group) = self.groups_of_hosts.get(&host) else { return };
                 let key = (group.clone(), partition.clone());
-                if self.reset_to.insert(key.clone(), *to) == Some(*rejected) {
+                if self.reset_to.insert(key.clone(), *to) == Some(*rejected) && to > rejected {
                     self.overtaken.insert(key, *rejected);
                 }
             }

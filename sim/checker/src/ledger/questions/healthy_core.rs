@@ -13,8 +13,9 @@
 //! - A replica or a client has to read a corrupt batch of the leader, and all intact copies are outside the core.
 //! - Its ISR has to change, and a fault delays the leader's request for that.
 //! - A member of its ISR has a slow disk or link. That member stays in the ISR, and delays every commit.
-//! - The syncs of its leader stall, and a commit needs them: the ISR lies on one machine, or `flush.messages` is set. The
-//!   leader keeps its role, because a simulated stall, unlike a hang, does not make its log directory time out.
+//! - The syncs of its leader stall, and a commit needs them: the ISR lies on one machine, or the log has reached
+//!   `flush.messages`. The leader keeps its role, because a simulated stall, unlike a hang, does not make its log
+//!   directory time out.
 //! - A faulty broker gives the client metadata without the partition or its leader. The client may keep asking that
 //!   broker.
 //!
@@ -209,7 +210,8 @@ impl Faulted<'_> {
 
         let machines = self.ledger.machines();
         let flush_intervals = self.ledger.configs().recent_topic_values(leader, tp.topic_id, FLUSH_MESSAGES);
-        let forces_flushes = flush_intervals.iter().any(|count| *count < FLUSH_MESSAGES.default_value());
+        let written = self.ledger.nodes.replica(leader, tp).map_or(0, |replica| replica.log_end_offset.0);
+        let forces_flushes = flush_intervals.iter().any(|count| *count <= written.unsigned_abs());
         forces_flushes || machines.must_sync(&state.isr) || machines.may_sync_for_move(leader, tp)
     }
 
@@ -548,9 +550,13 @@ mod tests {
         assert_eq!(status(stalled(2, &["a", "a", "a"])), Ready, "a follower leaves the ISR");
         assert_eq!(status(stalled(1, &["a", "a", "b"])), Ready, "a commit needs no sync");
 
-        let resource = ConfigResource::Topic("orders".into());
-        let flush = Record::Config { resource, name: "flush.messages".into(), value: Some("1".into()) };
-        assert_eq!(status(stalled(1, &["a", "a", "b"]).record(flush)), Missing);
+        let with_one_record = |flush_messages: &str| {
+            let resource = ConfigResource::Topic("orders".into());
+            let config = Record::Config { resource, name: "flush.messages".into(), value: Some(flush_messages.into()) };
+            stalled(1, &["a", "a", "b"]).record(config).append(1, 0, 0, 9, AppendOrigin::Leader)
+        };
+        assert_eq!(status(with_one_record("1")), Missing);
+        assert_eq!(status(with_one_record("2")), Ready, "no flush is due yet");
     }
 
     #[test]
