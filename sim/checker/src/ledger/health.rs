@@ -5,7 +5,7 @@
 //!
 //! A node or a link is *disturbed* during a fault on it, and for a while afterwards, because TCP backs off and takes
 //! time to send again. That while is as long as the fault has lasted, up to 11 seconds, plus an allowance for the
-//! scenario's timeouts.
+//! scenario's timeouts. After a cut it is at least 3 seconds, for which the simulated network may still hold a packet.
 
 use crate::{
     event::{
@@ -32,6 +32,8 @@ use storage::event::LogEvent;
 
 /// How long after a fault has ended a message that it delayed may still arrive.
 pub const AFTERMATH_MAX: Duration = Duration::from_secs(11);
+/// How long `runtime::simulation::net::heal` may hold the packets of a link that was cut, however short the cut was.
+const CUT_AFTERMATH_MIN: Duration = Duration::from_secs(3);
 /// How long a process takes to replace a wrong DNS answer, and to try the new address.
 const DNS_AFTERMATH: Duration = Duration::from_millis(1_500);
 /// The time for the delays that every run has: scheduling, disks and retry backoffs.
@@ -78,6 +80,15 @@ impl DisturbanceKind {
         matches!(self, Self::Fault(fault) if fault.effects().network == NetworkEffect::MessagesHeld)
     }
 
+    /// Returns whether the fault cuts links, all the time or repeatedly. A clog drops nothing, so nothing is resent.
+    fn cuts_links(self) -> bool {
+        match self {
+            Self::Fault(FaultKind::FlappingLink) => true,
+            Self::Fault(FaultKind::Clog) | Self::Down | Self::WrongClock => false,
+            Self::Fault(fault) => fault.effects().network.blocks_links(),
+        }
+    }
+
     /// Returns whether no message of the node reaches the other nodes.
     fn silences_node(self) -> bool {
         match self {
@@ -115,7 +126,9 @@ impl Disturbance {
     /// TCP's backoff doubles, so a retransmission can follow the end of a fault by as long as the fault has lasted.
     fn end(&mut self, now: SimTime, allowance: Duration) {
         let delays_messages = self.kind.holds_messages();
-        let aftermath = if delays_messages { AFTERMATH_MAX } else { (now - self.began_at).min(AFTERMATH_MAX) };
+        let aftermath_min = if self.kind.cuts_links() { CUT_AFTERMATH_MIN } else { Duration::ZERO };
+        let backoff = (now - self.began_at).clamp(aftermath_min, AFTERMATH_MAX);
+        let aftermath = if delays_messages { AFTERMATH_MAX } else { backoff };
         let cached = if matches!(self.impairs, Impairment::Connecting(..)) { DNS_AFTERMATH } else { Duration::ZERO };
         self.ended_at = now;
         self.until = now + aftermath + cached + allowance;

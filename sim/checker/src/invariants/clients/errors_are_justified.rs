@@ -125,7 +125,7 @@ impl Check for ErrorsAreJustified {
 mod tests {
     use super::*;
     use crate::{
-        event::ClusterEvent,
+        event::{ClusterEvent, Impairment},
         invariants::fixture::{
             Fixture, STATE_PARTITION, assert_violation, assignment, classic_heartbeat, classic_join, classic_sync,
             consumer_join, elected, in_sync, init_producer_id, list_groups, list_offsets, messages, orders, producer,
@@ -153,6 +153,7 @@ mod tests {
         ids::{BrokerId, MonotonicMillis, Offset, WallMillis},
         transaction::TRANSACTION_STATE_TOPIC,
     };
+    use scenario::fault::FaultKind;
     use transactions::metadata::TransactionState;
 
     fn leading() -> Fixture {
@@ -223,6 +224,29 @@ mod tests {
         let crashed = |broker| leading().inject(ClusterEvent::Crashed { broker, power: false });
         assert_eq!(crashed(1).exchange(1, not_leader()).verdict, Ok(()));
         assert_violation(crashed(3).exchange(1, not_leader()).verdict, "got NOT_LEADER_OR_FOLLOWER");
+    }
+
+    #[test]
+    fn check_allows_unavailable_offset_only_while_short_cut_may_hold_fetch() {
+        let verdict = |kind, follower, seconds| {
+            let fixture = Fixture::new(INVARIANT).cluster().record(in_sync(&[1, 2])).lead(1, 0, 0);
+            let impairs = Impairment::Link(follower, 1);
+            fixture
+                .high_watermark(1, 0, 0, &[1, 2], &[1, 2])
+                .wait(5)
+                .inject(ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs })
+                .inject(ClusterEvent::FaultEnded { id: 1, kind, what: None })
+                .wait(seconds)
+                .exchange(1, list_offsets(ErrorCode::OffsetNotAvailable, -1))
+                .verdict
+        };
+        assert_eq!(verdict(FaultKind::OneWayCut, 2, 3), Ok(()));
+        assert_eq!(verdict(FaultKind::FlappingLink, 2, 3), Ok(()));
+        assert_violation(verdict(FaultKind::OneWayCut, 2, 5), "got OFFSET_NOT_AVAILABLE");
+        // Broker 3 is not in the ISR.
+        assert_violation(verdict(FaultKind::OneWayCut, 3, 3), "got OFFSET_NOT_AVAILABLE");
+        // A clogged link delivers its packets as soon as it opens.
+        assert_violation(verdict(FaultKind::Clog, 2, 3), "got OFFSET_NOT_AVAILABLE");
     }
 
     #[test]
