@@ -177,11 +177,7 @@ impl SimDisk {
             FileCorruption::FlipBit { position, bit } => lock(&contents).flip_bit(position as usize, bit),
             FileCorruption::LoseTail { length } => lock(&contents).lose_tail(length as usize),
             FileCorruption::Misdirect { from, to } => lock(&contents).misdirect(from as usize, to as usize),
-            FileCorruption::Remove => {
-                let directory = &mut *lock(&directory);
-                directory.names.remove(name);
-                directory.durable.remove(name);
-            }
+            FileCorruption::Remove => lock(&directory).lose(name),
         }
         true
     }

@@ -44,6 +44,16 @@ impl Directory {
         self.pending.push_back(change);
     }
 
+    /// Removes an entry for good, as a fault of the device does. A pending creation or rename no longer adds it, because
+    /// the next sync would then make an entry durable that the running system can neither see nor remove.
+    pub fn lose(&mut self, name: &str) {
+        self.names.remove(name);
+        self.durable.remove(name);
+        for change in &mut self.pending {
+            change.added.take_if(|(added, _)| added.as_str() == name);
+        }
+    }
+
     /// Lets a later change survive a power loss only together with all earlier ones.
     pub fn add_barrier(&mut self) {
         self.barriers += 1;

@@ -234,6 +234,21 @@ fn corruption_at_rest_is_silent() {
 }
 
 #[test]
+fn lost_file_with_unsynced_name_stays_lost() {
+    on_disk(3, |disk, device| async move {
+        disk.open("lost", OpenMode::CreateNew).expect("created");
+        disk.open("kept", OpenMode::CreateNew).expect("created");
+        assert!(device.corrupt("lost", FileCorruption::Remove));
+
+        disk.sync_directory("").await.expect("synced");
+        device.power_loss();
+
+        assert!(!disk.exists("lost"));
+        assert!(disk.exists("kept"));
+    });
+}
+
+#[test]
 fn slow_append_blocks_whole_node() {
     on_disk(3, |disk, device| async move {
         let node = add_node("n", [10, 0, 0, 1].into());
