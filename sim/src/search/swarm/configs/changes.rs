@@ -17,9 +17,10 @@ use client::admin::ConfigResource;
 use metadata::config::{
     dynamic,
     keys::{self, ConfigKey, ConfigScope, KeyTreatment},
+    topic_keys,
 };
 use protocol::ids::BrokerId;
-use scenario::{AdminOperation, Boundary, InternalKind, Scenario, TimeSpan};
+use scenario::{AdminOperation, Boundary, InternalKind, Scenario, TimeSpan, WorkloadKind};
 
 /// The scopes of the keys that a scenario can change.
 pub const ALL_SCOPES: [ConfigScope; 3] = [ConfigScope::Topic, ConfigScope::Broker, ConfigScope::Group];
@@ -121,9 +122,21 @@ impl ChangedKey {
         let drawn = self.row.value(draws, "change");
         // The default of a topic key also applies to the internal topics, which have other boundaries.
         let is_default = self.scope == ConfigScope::Topic && matches!(resource, ConfigResource::Broker(_));
-        let value = if is_default { drawn } else { near_boundary(draws, self.row.name, drawn) };
+        let avoids_boundary = is_default || self.limits_pipeline_batches(scenario, &resource);
+        let value = if avoids_boundary { drawn } else { near_boundary(draws, self.row.name, drawn) };
         let configs = vec![(self.name_on(&resource).to_owned(), value)];
         AdminOperation::set(resource, configs)
+    }
+
+    /// Returns whether the key limits the size of the batches that a pipeline writes to this resource.
+    ///
+    /// Other producers drop a batch that is too large. A pipeline aborts and sends as many records again, because the
+    /// client does not split batches, so a limit at the size of an earlier batch can stop it for good.
+    fn limits_pipeline_batches(&self, scenario: &Scenario, resource: &ConfigResource) -> bool {
+        let ConfigResource::Topic(topic) = resource else { return false };
+        let mut pipelines = scenario.workloads.iter().filter(|load| load.kind() == WorkloadKind::Pipeline);
+        self.row.name == topic_keys::MAX_MESSAGE_BYTES.name()
+            && pipelines.any(|load| load.topics().skip(1).any(|output| output == topic.as_str()))
     }
 
     fn draw_resource(&self, draws: &KeyedRng, scenario: &Scenario) -> ConfigResource {

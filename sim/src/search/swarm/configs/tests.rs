@@ -307,3 +307,28 @@ fn batch_size_is_lowered_only_when_linger_would_overfill_segment() {
     };
     assert_eq!([100, 375].map(batch_size), [None, Some("390".to_owned())]);
 }
+
+#[test]
+fn size_limit_of_pipeline_output_is_never_at_boundary() {
+    let mut checked = 0;
+    for scenario in SCENARIOS.iter() {
+        let pipelines = scenario.workloads.iter().filter(|load| load.kind() == WorkloadKind::Pipeline);
+        let outputs: Vec<&str> = pipelines.flat_map(|load| load.topics().skip(1)).collect();
+        if outputs.is_empty() {
+            continue;
+        }
+        for key in changes::changeable(scenario, &[ConfigScope::Topic]) {
+            for seed in 0..20 {
+                let AdminOperation::Set(topic, configs) = key.draw_change(&KeyedRng { seed }, scenario, 0) else {
+                    continue;
+                };
+                let (name, value) = &configs[0];
+                if name == topic_keys::MAX_MESSAGE_BYTES.name() && outputs.contains(&topic.as_str()) {
+                    assert!(scenario::Boundary::parse(value).is_none(), "{topic} gets {name}={value}");
+                    checked += 1;
+                }
+            }
+        }
+    }
+    assert!(checked > 0, "no change limits the output of a pipeline");
+}
