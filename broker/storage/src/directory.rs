@@ -235,7 +235,14 @@ pub fn release_reserve(disk: &Disk) -> Result<bool, LogError> {
         remove_if_present(disk, RESERVE)?;
     } else if had_reserve {
         let emptied = disk.open(RESERVE, OpenMode::Existing).and_then(|file| file.truncate(0));
-        emptied.map_err(|error| LogError::io("truncate", RESERVE, error))?;
+        match emptied.map_err(|error| LogError::io("truncate", RESERVE, error)) {
+            // Above its quota, btrfs can refuse to shrink a file, but it still removes one.
+            Err(error) if error.is_disk_full() => {
+                remove_if_present(disk, RESERVE)?;
+                disk.open(RESERVE, OpenMode::CreateNew).map_err(|error| LogError::io("create", RESERVE, error))?;
+            }
+            result => result?,
+        }
     }
     Ok(had_reserve)
 }
