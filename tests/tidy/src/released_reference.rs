@@ -24,12 +24,19 @@ fn first_cell(row: &str) -> Option<&str> {
     row.strip_prefix("| ")?.split(" | ").next()
 }
 
+/// Returns the list of a line that names options which another section explains.
+fn named_options(line: &str) -> Option<&str> {
+    line.strip_prefix("[Common options]").or_else(|| line.strip_prefix("[Shared options]"))
+}
+
 fn commands(page: &str) -> Reference {
     let option = regex(r"(?:`|, )(--?[A-Za-z][a-z0-9-]*)");
     let mut reference = Reference::new();
     for (heading, text) in sections(page) {
         if heading.starts_with("gregor") || heading == "Common options" {
-            let lists = text.lines().filter_map(|line| first_cell(line).or(line.strip_prefix("[Common options]")));
+            // A shared option belongs to the subcommands that name it.
+            let lines = text.lines().take_while(|line| *line != "Several subcommands share these:");
+            let lists = lines.filter_map(|line| first_cell(line).or_else(|| named_options(line)));
             let options = lists.flat_map(|list| option.captures_iter(list)).map(|found| found[1].to_owned());
             reference.insert(heading, options.collect());
         }
@@ -89,9 +96,9 @@ fn released_commands_options_and_scenario_keys_remain() {
 #[test]
 fn check_rejects_removal_unless_changelog_announces_it() {
     let commands_page = "\n### gregor a\n| `-n, --brokers <COUNT>` | Like `--old` |\n[Common options](#x): `--wait`\n";
-    let mut current = commands(commands_page);
+    let mut current = commands(&format!("{commands_page}[Shared options](#y): `-j`/`--jobs`\n"));
     current.extend(scenario_keys("\n## `[cluster]`\n| Key | Meaning |\n| `racks` | Not `zones` |\n"));
-    assert_eq!(print(&current), "[cluster]: racks\ngregor a: --brokers --wait -n\n");
+    assert_eq!(print(&current), "[cluster]: racks\ngregor a: --brokers --jobs --wait -j -n\n");
 
     let released = "gregor a: -n --old --older\ngregor b: --all\n[cluster]: racks zones\n";
     let problems =

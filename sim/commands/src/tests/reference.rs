@@ -9,6 +9,8 @@ use std::{env, fs, path::Path};
 
 const START: &str = "<!-- `make bless` generates the text from here to the next comment. -->\n";
 const END: &str = "<!-- The generated text ends here. -->\n";
+/// The number of subcommands from which an option of theirs is explained once, in the section of their parent.
+const SHARED_BY_MIN: usize = 3;
 
 /// Converts plain text to Markdown. An option becomes code, because its dashes would otherwise be set as one.
 fn markdown(text: &str) -> String {
@@ -111,44 +113,92 @@ fn full_name(command: &Command) -> &str {
     command.get_bin_name().unwrap_or(command.get_name())
 }
 
-/// Returns the usage and the options of a command. It only names those whose row is in `common_rows`.
-fn usage_and_options(command: &Command, common_rows: &[String]) -> String {
-    let mut options = visible_options(command);
-    options.retain(|option| heading(option) != GLOBAL_OPTIONS);
-    let (common, own): (Vec<&Arg>, Vec<&Arg>) =
-        options.into_iter().partition(|option| common_rows.contains(&option_row(option)));
+/// Options that the page explains in one section, so that the commands which take them only name them.
+#[derive(Clone)]
+struct ExplainedOnce {
+    link: String,
+    rows: Vec<String>,
+}
 
-    let mut text = format!("```text\n{}\n```\n\n{}", command.clone().render_usage(), option_tables(&own));
-    if !common.is_empty() {
-        let mut names: Vec<&str> = common.into_iter().filter_map(Arg::get_long).collect();
-        names.sort_unstable();
-        text += &format!("[Common options](#common-options): `--{}`\n\n", names.join("`, `--"));
+impl ExplainedOnce {
+    fn new(link: String, options: &[&Arg]) -> Self {
+        Self { link, rows: options.iter().copied().map(option_row).collect() }
     }
-    text
+
+    fn has(&self, option: &Arg) -> bool {
+        self.rows.contains(&option_row(option))
+    }
+}
+
+/// Returns the options that at least `SHARED_BY_MIN` subcommands have with the same text, and no section explains yet.
+fn shared_options<'a>(command: &'a Command, explained: &[ExplainedOnce]) -> Vec<&'a Arg> {
+    let mut options: Vec<&Arg> = visible_subcommands(command).into_iter().flat_map(visible_options).collect();
+    options.retain(|option| heading(option) != GLOBAL_OPTIONS && !explained.iter().any(|once| once.has(option)));
+    options.sort_by_cached_key(|option| option_row(option));
+
+    let equal = options.chunk_by(|option, next| option_row(option) == option_row(next));
+    equal.filter(|uses| uses.len() >= SHARED_BY_MIN).map(|uses| uses[0]).collect()
+}
+
+fn option_name(option: &Arg) -> String {
+    match (option.get_short(), option.get_long()) {
+        (Some(letter), Some(long)) => format!("`-{letter}`/`--{long}`"),
+        (None, Some(long)) => format!("`--{long}`"),
+        (_, None) => format!("`{option}`"),
+    }
+}
+
+/// Returns the usage and the options of a command. It only names those that another section explains.
+fn usage_and_options(command: &Command, explained: &[ExplainedOnce]) -> String {
+    let mut own = visible_options(command);
+    own.retain(|option| heading(option) != GLOBAL_OPTIONS);
+
+    let mut references = String::new();
+    for once in explained.iter().rev() {
+        let mut named: Vec<&Arg> = own.extract_if(.., |option| once.has(option)).collect();
+        named.sort_by_key(|option| option.get_long());
+        if !named.is_empty() {
+            let names: Vec<String> = named.into_iter().map(option_name).collect();
+            references += &format!("{}: {}\n\n", once.link, names.join(", "));
+        }
+    }
+    format!("```text\n{}\n```\n\n{}{references}", command.clone().render_usage(), option_tables(&own))
 }
 
 /// Returns the section of a command, followed by those of its subcommands.
-fn sections(command: &Command, common_rows: &[String]) -> String {
+fn sections(command: &Command, explained: &[ExplainedOnce]) -> String {
     let name = full_name(command);
     let level = "#".repeat(name.split(' ').count().max(2));
     let about = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
     let mut text = format!("{level} {name}\n\n{}\n\n", markdown(&about));
 
     // A command that only groups others passes its options on to them.
-    if !command.is_subcommand_required_set() {
-        text += &usage_and_options(command, common_rows);
+    let is_group = command.is_subcommand_required_set();
+    if !is_group {
+        text += &usage_and_options(command, explained);
     }
     if let Some(help) = command.get_after_long_help().or(command.get_after_help()) {
         text += &after_help(&help.to_string());
     }
+
+    let mut explained = explained.to_vec();
+    let shared = shared_options(command, &explained);
+    if is_group && !shared.is_empty() {
+        text += &format!("Several subcommands share these:\n\n{}", option_tables(&shared));
+        explained.push(ExplainedOnce::new(format!("[Shared options]({})", anchor(command)), &shared));
+    }
     for subcommand in visible_subcommands(command) {
-        text += &sections(subcommand, common_rows);
+        text += &sections(subcommand, &explained);
     }
     text
 }
 
+fn anchor(command: &Command) -> String {
+    format!("#{}", full_name(command).replace(' ', "-"))
+}
+
 fn link(command: &Command) -> String {
-    format!("[{}](#{})", command.get_name(), full_name(command).replace(' ', "-"))
+    format!("[{}]({})", command.get_name(), anchor(command))
 }
 
 fn list_of_commands(gregor: &Command) -> String {
@@ -165,8 +215,8 @@ fn list_of_commands(gregor: &Command) -> String {
 fn options_and_commands(gregor: &Command) -> String {
     // `topic` has the format of the output, the connection options and the global ones, and no others.
     let common = visible_options(gregor.find_subcommand("topic").expect("the command exists"));
-    let common_rows: Vec<String> = common.iter().copied().map(option_row).collect();
-    option_tables(&common) + &sections(gregor, &common_rows)
+    let explained = ExplainedOnce::new("[Common options](#common-options)".to_owned(), &common);
+    option_tables(&common) + &sections(gregor, &[explained])
 }
 
 #[test]
@@ -198,7 +248,8 @@ fn reference_has_commands_of_both_programs_but_no_hidden_one() {
     assert!(text.contains("### gregor topic create\n") && text.contains("### gregor sim run\n"));
     assert!(text.contains("# gregor sim selftest sweep\n") && !text.contains("# gregor sim watchdog"));
     assert_eq!(text.matches("| `--log <FILTER>` |").count(), 1);
-    assert!(text.contains("(#common-options): `--bootstrap`, `--command-config`, `--output`, `--profile`, `--wait`\n"));
+    assert!(text.contains("(#common-options): `-b`/`--bootstrap`, `--command-config`, `-o`/`--output`, `--profile`"));
+    assert!(text.contains("[Shared options](#gregor-cluster): `<NODES>...`, `--dir`, `--group`"));
 }
 
 #[test]
