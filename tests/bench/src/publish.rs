@@ -42,14 +42,21 @@ fn write(path: &Path, text: &str) -> Result<()> {
     fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Returns the page with a report between its two markers, without the title and with the headings one level lower.
+/// Returns whether a paragraph of a report is a heading, a list, a table or a verdict. The others explain the method,
+/// which the README of the benchmarks has too.
+fn is_result(paragraph: &str) -> bool {
+    ["#", "- ", "|", "**"].iter().any(|start| paragraph.starts_with(start))
+}
+
+/// Returns the page with the results of a report between its two markers, and with their headings one level lower.
 fn with_report(page: &str, name: &str, report: &str) -> Result<String> {
     let begin = format!("<!-- begin {name} -->");
     let end = format!("<!-- end {name} -->");
     let (before, rest) = page.split_once(&begin).with_context(|| format!("the page needs the line {begin}"))?;
     let (_, after) = rest.split_once(&end).with_context(|| format!("the page needs the line {end}"))?;
     let (_title, body) = report.split_once('\n').context("the report is empty")?;
-    let body = body.replace("\n#", "\n##");
+    let results: Vec<&str> = body.trim().split("\n\n").filter(|paragraph| is_result(paragraph)).collect();
+    let body = format!("\n{}\n", results.join("\n\n")).replace("\n#", "\n##");
     Ok(format!("{before}{begin}\n{body}\n{end}{after}"))
 }
 
@@ -61,5 +68,12 @@ mod tests {
     fn report_replaces_only_its_part_of_page() {
         let page = with_report("a\n<!-- begin x -->\nold\n<!-- end x -->\nb", "x", "# Title\n\n## Rate\n").unwrap();
         assert_eq!(page, "a\n<!-- begin x -->\n\n### Rate\n\n<!-- end x -->\nb");
+    }
+
+    #[test]
+    fn page_gets_results_and_warnings_but_no_method() {
+        let report = "# Title\n\n- Command\n\nHow it is measured.\n\n| a |\n| 1 |\n\n**Not warm.**\n";
+        let page = with_report("<!-- begin x --><!-- end x -->", "x", report).unwrap();
+        assert_eq!(page, "<!-- begin x -->\n\n- Command\n\n| a |\n| 1 |\n\n**Not warm.**\n\n<!-- end x -->");
     }
 }

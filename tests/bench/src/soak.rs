@@ -165,7 +165,7 @@ fn report(results: SoakResults, length: Duration) -> Report<SoakResults> {
         failures => format!("**FAILED**\n\n- {}", failures.join("\n- ")),
     };
     let work = format!(
-        "{} rounds in {:.1} minutes, each with a kill, {} of them of the active controller. {}",
+        "**{} rounds in {:.1} minutes**, each with a kill, {} of them of the active controller. {}",
         results.rounds,
         length.as_secs_f64() / 60.0,
         results.controller_kills,
