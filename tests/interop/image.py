@@ -19,6 +19,8 @@ def copy_program(source, root, target):
     for path, copy in [(source, target), *zip(libraries, libraries)]:
         (root / copy[1:]).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(path, root / copy[1:])
+    # Without the host's cache, the loader misses a library outside its own directories, such as that of a second GCC.
+    shutil.copy("/etc/ld.so.cache", root / "etc/ld.so.cache")
 
 
 def create_base(root):
