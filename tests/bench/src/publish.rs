@@ -42,10 +42,10 @@ fn write(path: &Path, text: &str) -> Result<()> {
     fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Returns whether a paragraph of a report is a heading, a list, a table or a verdict. The others explain the method,
-/// which the README of the benchmarks has too.
+/// Returns whether a paragraph of a report is a heading, a list or a table, or has a finding in bold. The others explain
+/// the method, which the page and the README of the benchmarks do in their own words.
 fn is_result(paragraph: &str) -> bool {
-    ["#", "- ", "|", "**"].iter().any(|start| paragraph.starts_with(start))
+    paragraph.starts_with(['#', '-', '|']) || paragraph.contains("**")
 }
 
 /// Returns the page with the results of a report between its two markers, and with their headings one level lower.
@@ -72,8 +72,8 @@ mod tests {
 
     #[test]
     fn page_gets_results_and_warnings_but_no_method() {
-        let report = "# Title\n\n- Command\n\nHow it is measured.\n\n| a |\n| 1 |\n\n**Not warm.**\n";
+        let report = "# Title\n\n- Command\n\nHow it is measured.\n\n| a |\n| 1 |\n\nWarm. **Cold.**\n";
         let page = with_report("<!-- begin x --><!-- end x -->", "x", report).unwrap();
-        assert_eq!(page, "<!-- begin x -->\n\n- Command\n\n| a |\n| 1 |\n\n**Not warm.**\n\n<!-- end x -->");
+        assert_eq!(page, "<!-- begin x -->\n\n- Command\n\n| a |\n| 1 |\n\nWarm. **Cold.**\n\n<!-- end x -->");
     }
 }

@@ -253,7 +253,7 @@ impl Summary<'_> {
         let ahead = compared - rows.len();
         let mut text = format!(
             "## Where {name} is not ahead\n\nOf the chart's {compared} figures under load, {name} is better than Kafka \
-             by a factor of at least {LEAD_MIN} in {ahead}."
+             by a factor of at least {LEAD_MIN} in **{ahead}**."
         );
         if !rows.is_empty() {
             text += " These are the others:\n\n";
