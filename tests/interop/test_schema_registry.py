@@ -15,7 +15,7 @@ pytestmark = pytest.mark.schema_registry
 HERE = Path(__file__).resolve().parent
 #: The package has no tests, so they come from its repository, or from the clone in this variable.
 REPOSITORY = os.environ.get("CONFLUENT_PYTHON_REPOSITORY", "https://github.com/confluentinc/confluent-kafka-python")
-VERSION = "2.15.0"
+VERSION = "2.16.2"
 PACKAGES = [f"confluent-kafka[avro,json,protobuf]=={VERSION}", "pytest", "pytest-asyncio", "async-timeout", "trivup"]
 TESTS = 102
 #: The tests that must fail, with the reason.
