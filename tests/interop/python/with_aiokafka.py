@@ -9,10 +9,15 @@ import aiokafka
 from aiokafka import TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
+from aiokafka.protocol.commit import OffsetFetchRequest, OffsetFetchRequest_v1
 
 import records
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
+
+# From version 2 on, an error of the coordinator is at the top of the response. aiokafka ignores it there, and concludes
+# that the group has no offsets. Version 1 repeats the error for each partition.
+OffsetFetchRequest._CLASSES = (OffsetFetchRequest_v1,)
 
 
 def write(boot, topic, codec, count):
