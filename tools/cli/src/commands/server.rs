@@ -31,7 +31,7 @@ use std::{
     process::ExitCode,
     time::Duration,
 };
-use storage::directory::{check_quota, release_reserve};
+use storage::directory::{MetaProperties, check_quota, release_reserve};
 use tracing::Level;
 use zookeeper::ZooKeeperBroker;
 
@@ -144,10 +144,11 @@ async fn check_space(directories: Vec<PathBuf>) -> Vec<(PathBuf, bool)> {
 }
 
 /// Returns whether `bytes` can be written in a directory, or `None` if that cannot be determined. A quota may not show in
-/// the free space.
+/// the free space, so this also tries to write, but only in a directory that gregor has formatted.
 fn has_space(directory: &Path, bytes: u64) -> Option<bool> {
     let disk = Disk::real_unchecked(directory);
-    Some(disk.space().ok()?.usable_bytes >= bytes && disk.can_allocate(bytes))
+    let is_own = matches!(MetaProperties::read(&disk), Ok(Some(_)));
+    Some(disk.space().ok()?.usable_bytes >= bytes && (!is_own || disk.can_allocate(bytes)))
 }
 
 /// Restarts a node that stopped on a full disk. This is safe because the node acknowledged nothing that it did not
