@@ -17,6 +17,8 @@ HERE = Path(__file__).resolve().parent
 REPOSITORY = os.environ.get("CONFLUENT_PYTHON_REPOSITORY", "https://github.com/confluentinc/confluent-kafka-python")
 VERSION = "2.16.2"
 PACKAGES = [f"confluent-kafka[avro,json,protobuf]=={VERSION}", "pytest", "pytest-asyncio", "async-timeout", "trivup"]
+# trivup imports pkg_resources, which later versions of setuptools lack.
+PACKAGES += ["setuptools<81"]
 TESTS = 102
 #: The tests that must fail, with the reason.
 DIFFERENCES = {
