@@ -136,14 +136,17 @@ impl History {
         self.sent().into_iter().map(longest_wait).max().unwrap_or(0) / 1_000_000
     }
 
-    /// A consumer waits for a record from its acknowledgement, or from the previous new record, whichever is later.
+    /// A consumer waits for a new record since the previous one, or since the first acknowledgement of a record that it
+    /// still lacks, whichever is later.
     fn read_outage(&self, group: &[Poll]) -> u64 {
         let acknowledged = self.acknowledged();
         let is_new = |at: usize| group[..at].iter().all(|earlier| earlier.tag != group[at].tag);
         let new: Vec<&Poll> = (0..group.len()).filter(|at| is_new(*at)).map(|at| &group[at]).collect();
         let wait = |(at, poll): (usize, &&Poll)| {
             let previous = new[..at].iter().rfind(|earlier| earlier.partition == poll.partition);
-            let available_at = acknowledged.get(&poll.tag)?.0.max(previous.map_or(0, |previous| previous.at));
+            let lacking = new[at..].iter().filter(|later| later.partition == poll.partition);
+            let acknowledged_at = lacking.filter_map(|later| Some(acknowledged.get(&later.tag)?.0)).min()?;
+            let available_at = acknowledged_at.max(previous.map_or(0, |previous| previous.at));
             Some(poll.at.saturating_sub(available_at))
         };
         new.iter().enumerate().filter_map(wait).max().unwrap_or(0) / 1_000_000

@@ -7,6 +7,7 @@ use super::{
 use crate::event::{Application, PartitionName, ReaderAction, RecordTag};
 use collections::{SortedMap, SortedSet};
 use protocol::ids::Offset;
+use std::ops::Range;
 
 /// One time that a member of a group processed a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,8 +120,12 @@ impl PartitionProgress {
         last.is_some_and(|last| last.key != tombstone.key) && later.iter().all(|record| record.promised_at.is_none())
     }
 
-    /// Stores the longest wait for one of the `readable` records. No wait begins before `start`, and one for a
-    /// record that it never reached counts until `end`, or until its topic is deleted at `gone_at`.
+    /// Stores the longest time in which it waited for any of the `readable` records, and got no new one. No wait begins
+    /// before `start`, and one for a record that it never reached counts until `end`, or until its topic is deleted at
+    /// `gone_at`.
+    ///
+    /// The next record that it gets need not be the one that has waited longest: the send of that record may have
+    /// failed, or its transaction may have held up later ones.
     pub fn time_waits(
         &self,
         client: &WaitingClient,
@@ -129,26 +134,49 @@ impl PartitionProgress {
         (start, end, gone_at): (u64, u64, u64),
         longest: &mut Option<Outage>,
     ) {
-        let promises: SortedMap<RecordTag, u64> =
-            readable.iter().filter_map(|record| Some((record.tag, record.promised_at?))).collect();
-        let mut progressed_at = start;
-        for (at, tag) in &self.first_polls {
-            Outage::keep_longest(longest, client, tp, progressed_at.max(*promises.get(tag).unwrap_or(at)), *at);
-            progressed_at = *at;
+        let polled_at: SortedMap<RecordTag, u64> = self.first_polls.iter().rev().map(|(at, tag)| (*tag, *at)).collect();
+        let mut waits = Vec::new();
+        for record in readable {
+            let Some(from) = record.promised_at.map(|at| at.max(start)) else { continue };
+            let is_processed = self.processed.contains_key(&record.tag);
+            let to = match (polled_at.get(&record.tag), self.passed_at(record)) {
+                (_, None) if !is_processed => end.min(gone_at),
+                (Some(at), _) => *at,
+                (None, Some(at)) if at > from => at.min(gone_at),
+                // Its position was already beyond the record, so only another record shows that it reads again.
+                (None, _) => self.polls_after(from).next().unwrap_or(end).min(end).min(gone_at),
+            };
+            waits.push(from..to);
         }
-        // A record that it missed was work until it got any other, or its position passed the record.
-        for record in readable.iter().filter(|record| !self.processed.contains_key(&record.tag)) {
-            let Some(promised_at) = record.promised_at.map(|at| at.max(start)) else { continue };
-            let to = self.passed_at(record).filter(|at| *at > promised_at).unwrap_or(end).min(gone_at);
-            let next_poll = self.first_polls.get(self.first_polls.partition_point(|(at, _)| *at <= promised_at));
-            Outage::keep_longest(longest, client, tp, promised_at, next_poll.map_or(to, |(at, _)| to.min(*at)));
-        }
-        let unread = readable.iter().filter(|record| !self.processed.contains_key(&record.tag));
-        if let Some(since) = unread.filter(|it| self.passed_at(it).is_none()).filter_map(|it| it.promised_at).min() {
-            let last_poll = self.first_polls.iter().rfind(|(at, _)| *at <= gone_at).map_or(start, |(at, _)| *at);
-            Outage::keep_longest(longest, client, tp, since.max(last_poll), end.min(gone_at));
+
+        for wait in union(waits) {
+            let mut from = wait.start;
+            for to in self.polls_after(wait.start).take_while(|at| *at < wait.end).chain([wait.end]) {
+                Outage::keep_longest(longest, client, tp, from, to);
+                from = to;
+            }
         }
     }
+
+    /// Returns the later times at which it has received a new record.
+    fn polls_after(&self, time: u64) -> impl Iterator<Item = u64> {
+        let later = &self.first_polls[self.first_polls.partition_point(|(at, _)| *at <= time)..];
+        later.iter().map(|(at, _)| *at)
+    }
+}
+
+/// Returns the times that any of the ranges covers, as separate ranges in ascending order.
+fn union(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    ranges.retain(|range| !range.is_empty());
+    ranges.sort_unstable_by_key(|range| range.start);
+    ranges.dedup_by(|later, earlier| {
+        let overlaps = later.start <= earlier.end;
+        if overlaps {
+            earlier.end = earlier.end.max(later.end);
+        }
+        overlaps
+    });
+    ranges
 }
 
 /// An application's subscription to a topic that one of its workloads names.

@@ -214,6 +214,36 @@ fn read_outage_begins_when_a_record_is_acknowledged() {
 }
 
 #[test]
+fn read_outage_counts_when_next_record_was_never_acknowledged() {
+    let unknown = ClientEvent::SendUnknown { to: orders(), tag: tag(0) };
+    let history = History::default().start(2, true).send(1_000, 0, None).at(3_000, &unknown);
+    let history = history.send(4_000, 1, None).acknowledge(4_000, 1).reads(30_000, &[0, 1]);
+    assert_eq!(history.ends_with(0, &[0, 1]).read_outage_ms, Some(26_000));
+}
+
+#[test]
+fn read_outage_counts_when_next_record_was_acknowledged_last() {
+    let history = History::default().start(2, true).send(1_000, 0, None).send(2_000, 1, None);
+    let history = history.acknowledge(2_000, 1).acknowledge(29_000, 0).reads(30_000, &[0, 1]);
+    assert_eq!(history.ends_with(0, &[0, 1]).read_outage_ms, Some(28_000));
+}
+
+#[test]
+fn read_outage_counts_when_backlog_expires_during_stall() {
+    let history = History::deleting().start(2, true).write(&[None, None]).reads(1_000, &[0]);
+    let history = history.send(30_000, 2, None).acknowledge(30_000, 2).reads(30_000, &[2]);
+    assert_eq!(history.finished().ends_with(2, &[2]).read_outage_ms, Some(29_000));
+}
+
+#[test]
+fn read_outage_ends_with_each_new_record_and_leaves_out_idle_time() {
+    let history = History::default().start(2, true).write(&[None; 3]);
+    let history = history.reads(1_000, &[0]).reads(4_000, &[1]).reads(6_000, &[2]);
+    let history = history.send(40_000, 3, None).acknowledge(40_000, 3).reads(40_100, &[3]);
+    assert_eq!(history.ends_with(0, &[0, 1, 2, 3]).read_outage_ms, Some(3_000));
+}
+
+#[test]
 fn outcomes_of_the_log_are_unknown_without_final_read() {
     let outcomes = History::default().write(&[None]).meter.finish(None).outcomes;
     assert_eq!((outcomes.acknowledged, outcomes.lost, outcomes.skipped), (Some(1), None, None));
