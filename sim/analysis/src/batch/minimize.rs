@@ -2,7 +2,7 @@
 
 use super::{BatchError, folder, runner::ScenarioRunner};
 use runtime::time;
-use scenario::{Scenario, assertion::AssertionResult};
+use scenario::Scenario;
 use sim::{
     loading,
     run::RunOutcome,
@@ -33,11 +33,8 @@ impl Minimization<'_> {
             let last_line = result.output.last().map(|line| line.replace(|symbol: char| symbol.is_ascii_digit(), ""));
             Some((result.has_been_met, last_line))
         };
-        let has_failed_before =
-            |(own, earlier): (&AssertionResult, &AssertionResult)| earlier.has_failed() || !own.has_failed();
         own == original
             && manner(outcome) == manner(self.failed)
-            && outcome.assertions.iter().zip(&self.failed.assertions).all(has_failed_before)
             && outcome.missed.iter().all(|own| earlier.iter().any(|it| it.name == own.name && it.scope == own.scope))
     }
 

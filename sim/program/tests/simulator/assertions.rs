@@ -23,11 +23,13 @@ fn project(assertions: &str) -> Project {
 
 #[test]
 fn failed_assertion_is_explained_in_every_format_and_survives_shrink_and_pin() {
-    let project = project("{ always = 'isr(orders) >= 3' }, { eventually = 'isr(orders) contains node of crash' }");
+    // `shrink` drops the assertion that holds, so the one that fails changes its position.
+    let project = project("{ eventually = 'isr(orders) contains node of crash' }, { always = 'isr(orders) >= 3' }");
     let (output, _) = project.sim("run tests --no-advice --junit junit.xml --summary summary.md", 1);
     for part in [
-        "FAIL  crash, seed 1\n      ok    lost 0\n      FAIL  always isr(orders) >= 3: at ",
+        "FAIL  crash, seed 1\n      ok    lost 0\n",
         "\n      ok    eventually isr(orders) contains node of crash, by the end: held after ",
+        "\n      FAIL  always isr(orders) >= 3: at ",
         "The last faults and decisions before that:",
         "The state at that moment:",
         "\n1 run, 0 passed, 1 failed",
