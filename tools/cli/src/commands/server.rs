@@ -31,7 +31,10 @@ use std::{
     process::ExitCode,
     time::Duration,
 };
-use storage::directory::{MetaProperties, check_quota, release_reserve};
+use storage::{
+    LogError,
+    directory::{MetaProperties, check_quota, release_reserve},
+};
 use tracing::Level;
 use zookeeper::ZooKeeperBroker;
 
@@ -92,9 +95,10 @@ impl ServerArgs {
         let served = block_on_real(async {
             let signals = NodeSignals::install()?;
             let (_trigger, stop) = shutdown();
-            for disk in directories.iter().map(Disk::real_unchecked) {
+            for directory in directories.clone() {
+                let check = task::blocking(move || disk_to_probe(&directory).inspect(check_quota));
                 // The node finds a disk that hangs or fails by itself.
-                let _ = time::timeout(SPACE_CHECK_TIMEOUT, task::blocking(move || check_quota(&disk))).await;
+                let _ = time::timeout(SPACE_CHECK_TIMEOUT, check).await;
             }
             if self.container {
                 container::format(&node, has_zookeeper).await?;
@@ -144,11 +148,17 @@ async fn check_space(directories: Vec<PathBuf>) -> Vec<(PathBuf, bool)> {
 }
 
 /// Returns whether `bytes` can be written in a directory, or `None` if that cannot be determined. A quota may not show in
-/// the free space, so this also tries to write, but only in a directory that gregor has formatted.
+/// the free space, so this also tries to write.
 fn has_space(directory: &Path, bytes: u64) -> Option<bool> {
+    let disk = disk_to_probe(directory)?;
+    Some(disk.space().ok()?.usable_bytes >= bytes && disk.can_allocate(bytes))
+}
+
+/// Returns `None` for a directory of Apache Kafka. A node refuses it however much space it has, and must not change it.
+fn disk_to_probe(directory: &Path) -> Option<Disk> {
     let disk = Disk::real_unchecked(directory);
-    let is_own = matches!(MetaProperties::read(&disk), Ok(Some(_)));
-    Some(disk.space().ok()?.usable_bytes >= bytes && (!is_own || disk.can_allocate(bytes)))
+    let is_of_kafka = matches!(MetaProperties::read(&disk), Err(LogError::KafkaDirectory { .. }));
+    (!is_of_kafka).then_some(disk)
 }
 
 /// Restarts a node that stopped on a full disk. This is safe because the node acknowledged nothing that it did not

@@ -5,7 +5,10 @@ use protocol::{
     ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, WallMillis},
     record_batch::{BatchBuilder, BatchHeader, RecordHeader, patch},
 };
-use std::process::{Command, Output};
+use std::{
+    process::{Command, Output},
+    time::UNIX_EPOCH,
+};
 
 fn gregor(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_gregor")).args(arguments).output().expect("the binary runs")
@@ -230,6 +233,27 @@ fn server_logs_each_ignored_config_once() {
     }
     assert!(output.contains("is not formatted"), "{output}");
     assert!(!output.contains('\u{1b}'), "the log has color codes: {output:?}");
+}
+
+#[test]
+fn server_changes_nothing_in_directory_of_kafka() {
+    let folder = TestDir::new();
+    let data = folder.path("data");
+    let listeners = "listeners=PLAINTEXT://:0,CONTROLLER://:0\ncontroller.listener.names=CONTROLLER\n";
+    let file = properties_file(&folder, &format!("log.dirs={data}\n{listeners}"));
+    std::fs::create_dir(&data).unwrap();
+    std::fs::write(folder.path("data/meta.properties"), "version=0\nbroker.id=1\n").unwrap();
+    // In a directory of its own, a node would test the quota and then remove this file.
+    std::fs::write(folder.path("data/reserved-space"), "").unwrap();
+    // A probe removes its file, so only the directory's time shows it.
+    std::fs::File::open(&data).unwrap().set_modified(UNIX_EPOCH).unwrap();
+
+    let out = gregor(&["server", "--config", &file]);
+
+    let error = text(&out.stderr);
+    assert_eq!(out.status.code(), Some(1), "{error}");
+    assert!(error.contains("Apache Kafka wrote meta.properties"), "{error}");
+    assert_eq!(std::fs::metadata(&data).unwrap().modified().unwrap(), UNIX_EPOCH);
 }
 
 #[test]
