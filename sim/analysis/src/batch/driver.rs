@@ -527,7 +527,10 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
     if options.second {
         command.env_clear().env("TZ", "Asia/Kathmandu").env("HOME", "/nowhere").env("PADDING", "x".repeat(4_000));
     }
-    let child = command.env("RUST_BACKTRACE", "0").args(["--", &job.source]).spawn()?;
+    let child = command.env("RUST_BACKTRACE", "0").args(["--", &job.source]).spawn().map_err(|error| {
+        let program = command.get_program().display();
+        std::io::Error::new(error.kind(), format!("cannot start {program}: {error}"))
+    })?;
     let second = options.second;
     let started_at = time::now();
     let real_time_max = (options.service_rounds > 0).then(|| SERVICE_ROUND_MAX * options.service_rounds);
