@@ -141,7 +141,7 @@ fn describe_source(checkout: Checkout) -> String {
     }
     let pushed = format!("The commit {commit:.10} must be in {repository} on GitHub.");
     if repository.is_empty() {
-        lines.push("This gregor does not know its repository, as after `cargo install`, so the job fails as it is.");
+        lines.push("This gregor does not know its repository, so the job fails as it is.");
         lines.push("Set SOURCE_REPOSITORY in the job to the OWNER/NAME of a repository on GitHub with that commit.");
     } else if !commit.is_empty() {
         lines.push(&pushed);
