@@ -702,11 +702,13 @@ impl OutcomeMeter {
                         _ => {}
                     }
                     let is_processed = reads.processed.contains_key(&record.tag);
-                    let waited_until = match fate {
+                    let waited_until = match (fate, reads.missed_at(record)) {
                         _ if is_processed => reads.processed[&record.tag],
-                        Some(Fate::Skipped | Fate::Expired | Fate::Unread) => {
-                            reads.passed_at(record).unwrap_or(self.last_event_at).min(gone_at)
+                        (Some(Fate::Skipped | Fate::Expired | Fate::Unread), missed_at) => {
+                            missed_at.unwrap_or(self.last_event_at).min(gone_at)
                         }
+                        // The compaction of a backlog does not undo the wait for it.
+                        (Some(Fate::Superseded), Some(at)) if Some(at) > record.promised_at => at.min(gone_at),
                         _ => {
                             if reads.share.failed.contains(&record.tag) {
                                 awaited.push(*record);

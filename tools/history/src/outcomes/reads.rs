@@ -57,6 +57,8 @@ pub(super) struct PartitionProgress {
     pub repetitions: Vec<Repetition>,
     /// The first position, and each higher one that the application has polled or committed, with its time.
     positions: Vec<(u64, Offset)>,
+    /// Each higher offset that it has processed, with its time.
+    highest_processed: Vec<(u64, Offset)>,
 }
 
 impl PartitionProgress {
@@ -90,6 +92,9 @@ impl PartitionProgress {
             self.processed.insert(tag, at);
             self.first_polls.push((at, tag));
         }
+        if self.highest_processed.last().is_none_or(|(_, highest)| *highest < offset) {
+            self.highest_processed.push((at, offset));
+        }
         let is_again = !self.copies.insert((offset, tag));
         self.reprocessed += u64::from(is_again);
         is_again
@@ -104,8 +109,14 @@ impl PartitionProgress {
 
     /// Returns when the position first moved past a record.
     pub fn passed_at(&self, record: &MeasuredRecord) -> Option<u64> {
-        let offset = record.known_offset()?;
-        self.positions.get(self.positions.partition_point(|(_, position)| *position <= offset)).map(|(at, _)| *at)
+        first_time_above(&self.positions, record.known_offset()?)
+    }
+
+    /// Returns when it stopped waiting for a record that it passed without processing it. The position of a share group
+    /// is known only at the end, so the first later record counts too.
+    pub fn missed_at(&self, record: &MeasuredRecord) -> Option<u64> {
+        let overtaken_at = first_time_above(&self.highest_processed, record.known_offset()?);
+        Some(self.passed_at(record)?.min(overtaken_at.unwrap_or(u64::MAX)))
     }
 
     /// Returns whether the application has processed a value that this tombstone deletes, and no later record of its
@@ -139,7 +150,7 @@ impl PartitionProgress {
         for record in readable {
             let Some(from) = record.promised_at.map(|at| at.max(start)) else { continue };
             let is_processed = self.processed.contains_key(&record.tag);
-            let to = match (polled_at.get(&record.tag), self.passed_at(record)) {
+            let to = match (polled_at.get(&record.tag), self.missed_at(record)) {
                 (_, None) if !is_processed => end.min(gone_at),
                 (Some(at), _) => *at,
                 (None, Some(at)) if at > from => at.min(gone_at),
@@ -163,6 +174,11 @@ impl PartitionProgress {
         let later = &self.first_polls[self.first_polls.partition_point(|(at, _)| *at <= time)..];
         later.iter().map(|(at, _)| *at)
     }
+}
+
+/// Returns the time of the first of some ascending offsets that is above `offset`.
+fn first_time_above(offsets: &[(u64, Offset)], offset: Offset) -> Option<u64> {
+    offsets.get(offsets.partition_point(|(_, other)| *other <= offset)).map(|(at, _)| *at)
 }
 
 /// Returns the times that any of the ranges covers, as separate ranges in ascending order.

@@ -236,6 +236,36 @@ fn read_outage_counts_when_backlog_expires_during_stall() {
 }
 
 #[test]
+fn read_outage_and_lag_count_when_backlog_is_compacted_during_stall() {
+    let history = History { removal: TopicRemoval { deletes: false, compacts: true }, ..History::default() };
+    let history = history.start(2, true).write(&[Some(7); 3]).send(29_000, 3, Some(7)).acknowledge(29_000, 3);
+    let all = history.reads(30_000, &[3]).finished().ends_with(3, &[3]);
+    assert_eq!([all.read_outage_ms, all.lag, all.expired], [30_000, 4, 0].map(Some));
+}
+
+#[test]
+fn share_group_stops_waiting_for_expired_record_when_it_gets_later_one() {
+    let group = |action| ReaderEvent { application: Application::Group("g".into()), action };
+    let processed = |number: u64| {
+        let delivery = ShareDelivery {
+            from: orders(),
+            offset: Offset(number as i64),
+            tag: Some(tag(number)),
+            delivery_count: 1,
+            broker: BrokerId(1),
+            is_read_committed: false,
+        };
+        ShareClientEvent { group: "g".into(), member_id: "m".into(), action: ShareAction::Processed(delivery) }
+    };
+    let started = ReaderAction::Started { process: 2, topic: "orders".into(), starts_at_beginning: true };
+    let history = History::deleting().at(0, &group(started)).write(&[None; 2]).at(6_000, &processed(1));
+    let history = history.send(40_000, 2, None).acknowledge(40_000, 2).at(40_100, &processed(2));
+    let history = history.at(45_000, &group(ReaderAction::Reached([(orders().name(), Offset(3))].into())));
+    let all = history.at(45_000, &group(ReaderAction::Finished)).ends_with(1, &[1, 2]);
+    assert_eq!([all.expired, all.read_outage_ms], [1, 6_000].map(Some));
+}
+
+#[test]
 fn read_outage_ends_with_each_new_record_and_leaves_out_idle_time() {
     let history = History::default().start(2, true).write(&[None; 3]);
     let history = history.reads(1_000, &[0]).reads(4_000, &[1]).reads(6_000, &[2]);
