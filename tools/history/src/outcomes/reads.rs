@@ -184,7 +184,7 @@ fn first_time_above(offsets: &[(u64, Offset)], offset: Offset) -> Option<u64> {
 /// Returns the times that any of the ranges covers, as separate ranges in ascending order.
 fn union(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
     ranges.retain(|range| !range.is_empty());
-    ranges.sort_unstable_by_key(|range| range.start);
+    ranges.sort_by_key(|range| range.start);
     ranges.dedup_by(|later, earlier| {
         let overlaps = later.start <= earlier.end;
         if overlaps {
