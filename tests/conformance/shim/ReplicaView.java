@@ -2,6 +2,7 @@ package shim;
 
 import java.io.File;
 import java.io.IOException;
+import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -17,6 +18,7 @@ import org.apache.kafka.common.message.ListOffsetsRequestData.ListOffsetsTopic;
 import org.apache.kafka.common.message.ListOffsetsResponseData;
 import org.apache.kafka.common.message.MetadataResponseData.MetadataResponsePartition;
 import org.apache.kafka.common.requests.ListOffsetsRequest;
+import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.storage.internals.log.LogConfig;
 import org.apache.kafka.storage.internals.log.ProducerStateEntry;
 import org.apache.kafka.storage.internals.log.UnifiedLog;
@@ -26,6 +28,8 @@ import scala.jdk.javaapi.OptionConverters;
 
 /** Kafka's ReplicaManager and LogManager, for reading only, from a broker's directories and responses. */
 final class ReplicaView implements Imitation {
+    private static final Duration LOG_CREATION_MAX = Duration.ofSeconds(2);
+
     private final GregorNode node;
     private final MetadataView metadata;
 
@@ -35,7 +39,7 @@ final class ReplicaView implements Imitation {
     }
 
     @Override
-    public Object call(String method, Object[] arguments) {
+    public Object call(String method, Object[] arguments) throws IOException {
         boolean isOfFutureReplica = arguments.length == 2 && Boolean.TRUE.equals(arguments[1]);
         if (isOfFutureReplica) {
             return MISSING;
@@ -44,11 +48,24 @@ final class ReplicaView implements Imitation {
             case "logManager" -> this;
             case "metadataCache" -> metadata;
             case "liveLogDirs" -> CollectionConverters.asScala(node.config.logDirs().stream().map(File::new).toList());
-            case "getLog", "localLog" -> OptionConverters.toScala(log((TopicPartition) arguments[0]));
-            case "localLogOrException" -> log((TopicPartition) arguments[0]).orElseThrow();
+            case "getLog", "localLog" -> OptionConverters.toScala(createdLog((TopicPartition) arguments[0]));
+            case "localLogOrException" -> createdLog((TopicPartition) arguments[0]).orElseThrow();
             case "onlinePartition" -> OptionConverters.toScala(onlinePartition((TopicPartition) arguments[0]));
             default -> MISSING;
         };
+    }
+
+    /** The fixtures wait only until a broker's metadata has a new partition, which is a moment before it has the log. */
+    private Optional<UnifiedLog> createdLog(TopicPartition tp) throws IOException {
+        long deadline = System.nanoTime() + LOG_CREATION_MAX.toNanos();
+        while (log(tp).isEmpty() && isReplica(tp) && System.nanoTime() < deadline) {
+            Utils.sleep(10);
+        }
+        return log(tp);
+    }
+
+    private boolean isReplica(TopicPartition tp) throws IOException {
+        return node.isRunning() && metadata.partition(tp).filter(state -> state.replicaNodes().contains(node.id())).isPresent();
     }
 
     private Optional<UnifiedLog> log(TopicPartition tp) {
