@@ -16,6 +16,7 @@ mod rebalance_times;
 mod rebalances;
 mod scope;
 mod shares;
+mod tombstones;
 mod topics;
 mod transactions;
 

@@ -8,6 +8,7 @@ use super::{
     ownership::{self, OwnerPeriods, ProducedPartitions},
     reads::{PartitionProgress, Readers},
     rebalance_times,
+    tombstones::KeyHistories,
     topics::{self, Logs, TopicChanges},
     transactions::MeasuredTransaction,
 };
@@ -672,6 +673,7 @@ impl OutcomeMeter {
                 let joined_at = reader.joined_at(&name.topic).filter(|_| !has_waited);
                 let start = reader.subscribed_at(&name.topic);
                 let gone_at = deleted_at.unwrap_or(u64::MAX);
+                let keys = KeyHistories::of(records, &reads.processed);
                 let mut awaited = Vec::new();
                 let mut end = self.last_send_at;
                 for record in records {
@@ -683,7 +685,7 @@ impl OutcomeMeter {
                     let removed_at = (final_log.deleted_at)(record).or(*deleted_at);
                     let fate = match gone_at < start {
                         true => Some(Fate::BeforeStart),
-                        false => reader.fate((reads, joined_at), (record, in_log, removed_at), records),
+                        false => reader.fate((reads, joined_at), (record, in_log, removed_at), &keys),
                     };
                     tally.add(fate);
                     match fate {
@@ -702,21 +704,24 @@ impl OutcomeMeter {
                         _ => {}
                     }
                     let is_processed = reads.processed.contains_key(&record.tag);
-                    let waited_until = match (fate, reads.missed_at(record)) {
+                    // Compaction does not undo the wait for a backlog, but a late reader never waited for the history.
+                    let is_superseded = fate == Some(Fate::Superseded) && record.promised_at >= Some(start);
+                    let superseded_until = is_superseded.then(|| reads.superseded_until(record)).flatten();
+                    let waited_until = match (fate, superseded_until) {
                         _ if is_processed => reads.processed[&record.tag],
-                        (Some(Fate::Skipped | Fate::Expired | Fate::Unread), missed_at) => {
-                            missed_at.unwrap_or(self.last_event_at).min(gone_at)
+                        (Some(Fate::Skipped | Fate::Expired | Fate::Unread), _) => {
+                            reads.missed_at(record).unwrap_or(self.last_event_at).min(gone_at)
                         }
-                        // The compaction of a backlog does not undo the wait for it.
-                        (Some(Fate::Superseded), Some(at)) if Some(at) > record.promised_at => at.min(gone_at),
+                        (_, Some(at)) => at.min(gone_at),
                         _ => {
                             if reads.share.failed.contains(&record.tag) {
-                                awaited.push(*record);
+                                awaited.push((*record, None));
                             }
                             continue;
                         }
                     };
-                    awaited.push(*record);
+                    let expired_at = removed_at.filter(|_| fate == Some(Fate::Expired) && in_log == Fate::Deleted);
+                    awaited.push((*record, expired_at.or(superseded_until)));
                     waits.extend(record.promised_at.map(|from| (from, waited_until)));
                     if is_processed || fate == Some(Fate::Unread) {
                         all.delays.reads.push((record.sent_at, waited_until.saturating_sub(record.sent_at)));

@@ -2,7 +2,7 @@
 
 use super::{
     Fate, MeasuredRecord, Outage, Scope, WaitingClient, ownership::GroupOwnership, rebalances::GroupRebalances,
-    shares::ShareDeliveries,
+    shares::ShareDeliveries, tombstones::KeyHistories,
 };
 use crate::event::{Application, PartitionName, ReaderAction, RecordTag};
 use collections::{SortedMap, SortedSet};
@@ -119,21 +119,16 @@ impl PartitionProgress {
         Some(self.passed_at(record)?.min(overtaken_at.unwrap_or(u64::MAX)))
     }
 
-    /// Returns whether the application has processed a value that this tombstone deletes, and no later record of its
-    /// key is left to replace that value.
-    fn needs(&self, tombstone: &MeasuredRecord, records: &[&MeasuredRecord]) -> bool {
-        let Some(key) = tombstone.key.filter(|key| key.is_tombstone) else { return false };
-        let same_key = records.iter().filter(|record| record.key.is_some_and(|other| other.key == key.key));
-        let (mut earlier, later): (Vec<&&MeasuredRecord>, Vec<_>) =
-            same_key.partition(|record| record.known_offset() <= tombstone.known_offset());
-        earlier.retain(|record| self.processed.contains_key(&record.tag));
-        let last = earlier.into_iter().max_by_key(|record| record.known_offset());
-        last.is_some_and(|last| last.key != tombstone.key) && later.iter().all(|record| record.promised_at.is_none())
+    /// Returns when it stopped waiting for a record that compaction removed. The offset says nothing if the record has
+    /// none, as with `acks=0`, or if the position is from before a truncation or a deletion of the topic.
+    pub fn superseded_until(&self, record: &MeasuredRecord) -> Option<u64> {
+        let from = record.promised_at?;
+        self.missed_at(record).filter(|at| *at > from).or_else(|| self.polls_after(from).next())
     }
 
     /// Stores the longest time in which it waited for any of the `readable` records, and got no new one. No wait begins
     /// before `start`, and one for a record that it never reached counts until `end`, or until its topic is deleted at
-    /// `gone_at`.
+    /// `gone_at`. A record comes with the end of the wait for it, if its removal from the log determines that.
     ///
     /// The next record that it gets need not be the one that has waited longest: the send of that record may have
     /// failed, or its transaction may have held up later ones.
@@ -141,21 +136,22 @@ impl PartitionProgress {
         &self,
         client: &WaitingClient,
         tp: &PartitionName,
-        readable: &[&MeasuredRecord],
+        readable: &[(&MeasuredRecord, Option<u64>)],
         (start, end, gone_at): (u64, u64, u64),
         longest: &mut Option<Outage>,
     ) {
         let polled_at: SortedMap<RecordTag, u64> = self.first_polls.iter().rev().map(|(at, tag)| (*tag, *at)).collect();
         let mut waits = Vec::new();
-        for record in readable {
+        for (record, removed_at) in readable {
             let Some(from) = record.promised_at.map(|at| at.max(start)) else { continue };
             let is_processed = self.processed.contains_key(&record.tag);
-            let to = match (polled_at.get(&record.tag), self.missed_at(record)) {
-                (_, None) if !is_processed => end.min(gone_at),
-                (Some(at), _) => *at,
-                (None, Some(at)) if at > from => at.min(gone_at),
+            let to = match (polled_at.get(&record.tag), removed_at, self.missed_at(record)) {
+                (None, Some(at), _) => gone_at.min(*at),
+                (_, None, None) if !is_processed => end.min(gone_at),
+                (Some(at), ..) => *at,
+                (None, None, Some(at)) if at > from => at.min(gone_at),
                 // Its position was already beyond the record, so only another record shows that it reads again.
-                (None, _) => self.polls_after(from).next().unwrap_or(end).min(end).min(gone_at),
+                (None, None, _) => self.polls_after(from).next().unwrap_or(end).min(end).min(gone_at),
             };
             waits.push(from..to);
         }
@@ -298,12 +294,12 @@ impl ApplicationReads {
         }
     }
 
-    /// Returns the fate of a record whose fate in the log is `in_log`. `records` are all records of its partition.
+    /// Returns the fate of a record whose fate in the log is `in_log`. `keys` are those of its partition.
     pub fn fate(
         &self,
         (reads, joined_at): (&PartitionProgress, Option<u64>),
         (record, in_log, deleted_at): (&MeasuredRecord, Fate, Option<u64>),
-        records: &[&MeasuredRecord],
+        keys: &KeyHistories,
     ) -> Option<Fate> {
         let passed_at = reads.passed_at(record);
         let is_before_start = Some(record.sent_at) < joined_at
@@ -315,7 +311,7 @@ impl ApplicationReads {
             _ if passed_at.is_some() && reads.share.is_given_up(record, in_log) => Some(Fate::GivenUp),
             _ if is_before_start => Some(Fate::BeforeStart),
             _ if passed_at.is_none() && self.has_left(&record.partition.topic) => Some(Fate::ReaderGone),
-            Fate::Compacted if reads.needs(record, records) => Some(Fate::Expired),
+            Fate::Compacted if keys.needs(record) => Some(Fate::Expired),
             Fate::Compacted => Some(Fate::Superseded),
             Fate::Deleted if passed_at.is_none() || deleted_at <= passed_at => Some(Fate::Expired),
             _ if passed_at.is_some() => Some(Fate::Skipped),

@@ -244,7 +244,35 @@ fn read_outage_and_lag_count_when_backlog_is_compacted_during_stall() {
 }
 
 #[test]
-fn share_group_stops_waiting_for_expired_record_when_it_gets_later_one() {
+fn read_outage_and_lag_count_when_compacted_backlog_has_no_offsets() {
+    let history = History { removal: TopicRemoval { deletes: false, compacts: true }, ..History::default() };
+    let sent = [0, 1, 2, 29_000].into_iter().zip(0..).fold(history.start(2, true), |history, (at, number)| {
+        let acknowledged = ClientEvent::SendAcknowledged { to: orders(), tag: tag(number), offset: None, safe: false };
+        history.send(at, number, Some(7)).at(at, &acknowledged)
+    });
+    let all = sent.reads(30_000, &[3]).finished().ends_with(3, &[3]);
+    assert_eq!([all.read_outage_ms, all.lag], [30_000, 4].map(Some));
+}
+
+#[test]
+fn lag_leaves_out_compacted_records_from_before_reader_started() {
+    let history = History { removal: TopicRemoval { deletes: false, compacts: true }, ..History::default() };
+    let started = ReaderAction::Started { process: 2, topic: "orders".into(), starts_at_beginning: true };
+    let history = history.write(&[Some(7); 4]).reader(30_000, started).reads(30_100, &[3]);
+    let all = history.finished().ends_with(3, &[3]);
+    assert_eq!([all.read_outage_ms, all.lag], [100, 1].map(Some));
+}
+
+#[test]
+fn read_outage_ends_when_last_awaited_record_is_deleted() {
+    let history = History { deleted_at_ms: Some(4_000), ..History::deleting() }.start(2, true).write(&[None]);
+    let history = history.send(40_000, 1, None).acknowledge(40_000, 1).reads(40_000, &[1]);
+    let all = history.finished().ends_with(1, &[1]);
+    assert_eq!([all.expired, all.read_outage_ms], [1, 4_000].map(Some));
+}
+
+#[test]
+fn share_group_waits_for_expired_record_until_its_deletion() {
     let group = |action| ReaderEvent { application: Application::Group("g".into()), action };
     let processed = |number: u64| {
         let delivery = ShareDelivery {
@@ -258,11 +286,18 @@ fn share_group_stops_waiting_for_expired_record_when_it_gets_later_one() {
         ShareClientEvent { group: "g".into(), member_id: "m".into(), action: ShareAction::Processed(delivery) }
     };
     let started = ReaderAction::Started { process: 2, topic: "orders".into(), starts_at_beginning: true };
-    let history = History::deleting().at(0, &group(started)).write(&[None; 2]).at(6_000, &processed(1));
-    let history = history.send(40_000, 2, None).acknowledge(40_000, 2).at(40_100, &processed(2));
-    let history = history.at(45_000, &group(ReaderAction::Reached([(orders().name(), Offset(3))].into())));
-    let all = history.at(45_000, &group(ReaderAction::Finished)).ends_with(1, &[1, 2]);
-    assert_eq!([all.expired, all.read_outage_ms], [1, 6_000].map(Some));
+    let outage = |deleted_at_ms| {
+        let history = History { deleted_at_ms, ..History::deleting() }.at(0, &group(started.clone()));
+        let history = history.write(&[None; 2]).at(6_000, &processed(1));
+        let history = history.send(40_000, 2, None).acknowledge(40_000, 2).at(40_100, &processed(2));
+        let history = history.at(45_000, &group(ReaderAction::Reached([(orders().name(), Offset(3))].into())));
+        let all = history.at(45_000, &group(ReaderAction::Finished)).ends_with(1, &[1, 2]);
+        assert_eq!(all.expired, Some(1));
+        all.read_outage_ms
+    };
+    assert_eq!(outage(Some(25_000)), Some(19_000));
+    // Without the time of the deletion, the later record ends the wait.
+    assert_eq!(outage(None), Some(6_000));
 }
 
 #[test]
