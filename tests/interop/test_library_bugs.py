@@ -28,9 +28,12 @@ def install(downloads, monkeypatch):
 
 def assert_loses(sim, command, cause, options=()):
     document = sim.search([*TOPICS, *options], command, exits=(FAILED,))
-    [failure] = failures_except_stalls(document)
-    [result] = [result for result in document["results"] if result["variant"] == failure["variant"]]
-    assert failure["name"] == "lost" and cause in json.dumps(result["service"]["explanation"])
+    # Runs overlap, so two can fail before the search stops.
+    failures = failures_except_stalls(document)
+    assert failures
+    for failure in failures:
+        [result] = [result for result in document["results"] if result["variant"] == failure["variant"]]
+        assert failure["name"] == "lost" and cause in json.dumps(result["service"]["explanation"])
 
 
 def test_faust_commits_a_record_whose_write_has_failed(sim, install):
@@ -50,6 +53,7 @@ def test_kafkajs_reuses_a_sequence_number(sim, require):
     assert_loses(sim, ["node", LIBRARIES / "kafkajs_batches.js"], "the sequence number that it had used")
 
 
-def test_kafka_go_writes_without_acknowledgements_by_default(sim, require):
+@pytest.mark.parametrize("options", [[], ["--only", "hold Produce 1 and kill when exposed"]], ids=["search", "kill"])
+def test_kafka_go_writes_without_acknowledgements_by_default(sim, require, options):
     require("go")
-    assert_loses(sim, ["relay", "--default-acks"], "writes with acks=0")
+    assert_loses(sim, ["relay", "--default-acks"], "writes with acks=0", options)
