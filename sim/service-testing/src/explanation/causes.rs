@@ -250,8 +250,9 @@ impl Evidence<'_> {
         let receiver = self.journal.submissions.get(id).map(|submission| submission.process);
         let owner = receiver.or(self.journal.commit_of(id).map(|commit| commit.process));
         let has_gone_on = owner.is_none_or(|process| self.journal.is_alive(process));
-        // The journal lacks the writes that wait on a connection behind one that a fault holds up.
-        let may_be_hidden = self.has_sent(|it| is_silent(it) && it.is_hit && it.parts.iter().any(is_there));
+        // The journal lacks the writes that wait on a connection behind one that a fault held until the process ended.
+        let is_held = |it: &Exchange| is_silent(it) && it.is_hit && it.stage == ExchangeStage::Held;
+        let may_be_hidden = self.journal.exchanges().any(|(entry, it)| Some(entry.process) == owner && is_held(it));
         let may_be_sent = has_gone_on || may_be_hidden || writes().next().is_some();
         if may_be_sent && self.has_sent(|it| is_silent(it) && it.parts.iter().any(is_there)) {
             let text = format!("The service writes with acks=0, so it could not learn that {id} was not stored.");

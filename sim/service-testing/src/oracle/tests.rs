@@ -3,6 +3,7 @@
 use super::*;
 use crate::{
     database::RowChange,
+    explanation::Evidence,
     gateway::Exit,
     input::id,
     journal::{Call, EntryKind, Exchange, ExchangeKind, ExchangeStage, Part, Process, Submission, WrittenInput},
@@ -589,6 +590,36 @@ fn input_is_exposed_from_its_commit_until_its_held_output_is_stored() {
     assert_eq!(fixture.exposed(Exposure::Inputs), [id(3)]);
     fixture.send(&[3]);
     assert!(fixture.exposed(Exposure::Inputs).is_empty());
+}
+
+#[test]
+fn acks_0_explains_an_unseen_write_only_if_its_process_ended_behind_a_held_one() {
+    let blames_acks = |stage, process| {
+        let mut fixture = Fixture::new(ONE_EACH).commit(4);
+        let kind = ExchangeKind::Write { acks: 0, is_idempotent: false, is_transactional: false };
+        let part = Part::new(PartitionName::new("out", PartitionIndex(0)), vec![id(1)], 0);
+        let write = Exchange::new(api::find(api::PRODUCE).unwrap(), kind, vec![part]);
+        fixture.journal.add(Duration::ZERO, process, EntryKind::Exchange(Exchange { stage, is_hit: true, ..write }));
+        let kind = ExchangeKind::Offsets { is_fenced: true };
+        let commit = Exchange::new(api::find(api::OFFSET_COMMIT).unwrap(), kind, vec![Part::new(tp(), Vec::new(), 4)]);
+        let commit = Exchange { stage: ExchangeStage::Delivered, ..commit };
+        fixture.journal.add(Duration::ZERO, FIRST, EntryKind::Exchange(commit));
+        fixture.journal.start(Duration::ZERO, 1);
+
+        let evidence = Evidence {
+            service: fixture.scenario.service().unwrap(),
+            journal: &fixture.journal,
+            observation: &observation(&[1, 2, 3]),
+            comparison: &fixture.compare(&[1, 2, 3]),
+            unrecovered: None,
+            began_at: Duration::ZERO,
+            now: Duration::ZERO,
+        };
+        evidence.explain(Breach::Lost, &Default::default()).cause_key.contains("acks=all")
+    };
+    assert!(blames_acks(ExchangeStage::Held, FIRST));
+    assert!(!blames_acks(ExchangeStage::Sent, FIRST));
+    assert!(!blames_acks(ExchangeStage::Held, Process { instance: 2, ..FIRST }));
 }
 
 #[test]
