@@ -113,9 +113,9 @@ impl Runner {
         let ledger = &shared.checker.ledger;
         let final_log = FinalLog {
             removal: &|record| shared.causes.removal(ledger, record),
-            deleted_at: &|record| {
-                let tp = ledger.metadata.resolve_topic_id(&record.partition).by_id();
-                shared.causes.deleted_at(tp, record.known_offset()?).map(SimTime::as_nanos)
+            deleted_at: &|partition, offset| {
+                let tp = ledger.metadata.resolve_topic_id(partition).by_id();
+                shared.causes.deleted_at(tp, offset).map(SimTime::as_nanos)
             },
             is_stored: &|record| shared.causes.is_stored(ledger, record, |id| !self.cluster.is_lost(id.0)),
         };

@@ -9,6 +9,7 @@ mod fates;
 mod key_order;
 mod log;
 mod meter;
+mod offsets;
 mod outages;
 mod ownership;
 mod reads;

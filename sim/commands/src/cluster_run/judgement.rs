@@ -154,7 +154,7 @@ fn measure(scenario: &Scenario, meter: &OutcomeMeter, played: &PlayedRun) -> Mea
     // No fault on real processes destroys stored bytes, so the replicas of an offline partition have its records.
     let final_log = FinalLog {
         removal: &|record| scenario.removal_from(&record.partition.topic),
-        deleted_at: &|_| None,
+        deleted_at: &|_, _| None,
         is_stored: &|_| true,
     };
     let mut measured = meter.finish(played.unsettled.is_none().then_some(&final_log));

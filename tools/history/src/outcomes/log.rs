@@ -23,8 +23,8 @@ pub struct TopicRemoval {
 pub struct FinalLog<'a> {
     /// Returns how a missing record may have been removed: by what the brokers did, or else by its topic's configs.
     pub removal: &'a dyn Fn(&MeasuredRecord) -> TopicRemoval,
-    /// Returns when the log start offset passed a record, in nanoseconds, if that is known.
-    pub deleted_at: &'a dyn Fn(&MeasuredRecord) -> Option<u64>,
+    /// Returns when the log start offset passed an offset, in nanoseconds, if that is known.
+    pub deleted_at: &'a dyn Fn(&NamedPartition, Offset) -> Option<u64>,
     /// Returns whether some replica still stores a record that the final read did not reach, because its partition is
     /// offline.
     pub is_stored: &'a dyn Fn(&MeasuredRecord) -> bool,
@@ -40,7 +40,7 @@ pub(super) struct FinalPartition {
     /// The last record that any other consumer received at each offset.
     pub earlier_polls: SortedMap<Offset, RecordTag>,
     /// The offset of the record that was produced to mark the end, if the read reached it.
-    end: Option<Offset>,
+    pub end: Option<Offset>,
     /// How far the final read with `read_committed` got.
     pub committed_end: Option<Offset>,
 }
@@ -60,7 +60,7 @@ impl FinalPartition {
     pub fn judge(&self, records: &[&MeasuredRecord], log: &FinalLog<'_>, fates: &mut SortedMap<RecordTag, Fate>) {
         let evidence = PartitionEvidence::new(self, records, log);
         let mut free = evidence.free_offsets();
-        for record in records {
+        for record in evidence.in_order_of_claims(records) {
             fates.insert(record.tag, evidence.fate(record, &mut free));
         }
     }

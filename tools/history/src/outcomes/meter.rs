@@ -4,9 +4,10 @@ use super::{
     AbandonedTopic, CompletedRebalance, DelaySeries, Fate, Fates, FinalLog, JoiningMember, Outage, OutcomeName,
     Outcomes, RebalanceSpan, Repetition, Scope, Tally, WaitingClient, delays, key_order,
     log::FinalPartition,
+    offsets::LikelyOffsets,
     outages::WriteWaits,
     ownership::{self, OwnerPeriods, ProducedPartitions},
-    reads::{PartitionProgress, Readers},
+    reads::{AwaitedRecord, PartitionProgress, Readers},
     rebalance_times,
     tombstones::KeyHistories,
     topics::{self, Logs, TopicChanges},
@@ -673,7 +674,9 @@ impl OutcomeMeter {
                 let joined_at = reader.joined_at(&name.topic).filter(|_| !has_waited);
                 let start = reader.subscribed_at(&name.topic);
                 let gone_at = deleted_at.unwrap_or(u64::MAX);
-                let keys = KeyHistories::of(records, &reads.processed);
+                let log_end = self.log.get(name).filter(|_| deleted_at.is_none()).and_then(|log| log.end);
+                let offsets = LikelyOffsets::of_removed(records, in_log, log_end);
+                let keys = KeyHistories::of(records, (&offsets, in_log), &reads.processed);
                 let mut awaited = Vec::new();
                 let mut end = self.last_send_at;
                 for record in records {
@@ -682,7 +685,9 @@ impl OutcomeMeter {
                     if record.promised_at.is_none() && !is_passed {
                         continue;
                     }
-                    let removed_at = (final_log.deleted_at)(record).or(*deleted_at);
+                    let offset = offsets.get(record);
+                    let removed_at =
+                        offset.and_then(|it| (final_log.deleted_at)(&record.partition, it)).or(*deleted_at);
                     let fate = match gone_at < start {
                         true => Some(Fate::BeforeStart),
                         false => reader.fate((reads, joined_at), (record, in_log, removed_at), &keys),
@@ -704,25 +709,27 @@ impl OutcomeMeter {
                         _ => {}
                     }
                     let is_processed = reads.processed.contains_key(&record.tag);
-                    // Compaction does not undo the wait for a backlog, but a late reader never waited for the history.
-                    let is_superseded = fate == Some(Fate::Superseded) && record.promised_at >= Some(start);
-                    let superseded_until = is_superseded.then(|| reads.superseded_until(record)).flatten();
+                    // Compaction does not undo the wait for a backlog.
+                    let superseded_from = record.promised_at.filter(|_| fate == Some(Fate::Superseded));
+                    let superseded_until = superseded_from.and_then(|at| reads.superseded_until(offset, at.max(start)));
                     let waited_until = match (fate, superseded_until) {
                         _ if is_processed => reads.processed[&record.tag],
                         (Some(Fate::Skipped | Fate::Expired | Fate::Unread), _) => {
-                            reads.missed_at(record).unwrap_or(self.last_event_at).min(gone_at)
+                            reads.missed_at(offset).unwrap_or(self.last_event_at).min(gone_at)
                         }
                         (_, Some(at)) => at.min(gone_at),
                         _ => {
                             if reads.share.failed.contains(&record.tag) {
-                                awaited.push((*record, None));
+                                awaited.push(AwaitedRecord { record, offset, until: None });
                             }
                             continue;
                         }
                     };
                     let expired_at = removed_at.filter(|_| fate == Some(Fate::Expired) && in_log == Fate::Deleted);
-                    awaited.push((*record, expired_at.or(superseded_until)));
-                    waits.extend(record.promised_at.map(|from| (from, waited_until)));
+                    awaited.push(AwaitedRecord { record, offset, until: expired_at.or(superseded_until) });
+                    // A late reader lags only from its start, and not behind a history that has expired or is obsolete.
+                    let is_history = expired_at.or(superseded_from).is_some_and(|at| at < start);
+                    waits.extend(record.promised_at.filter(|_| !is_history).map(|at| (at.max(start), waited_until)));
                     if is_processed || fate == Some(Fate::Unread) {
                         all.delays.reads.push((record.sent_at, waited_until.saturating_sub(record.sent_at)));
                     }

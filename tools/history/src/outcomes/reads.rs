@@ -40,6 +40,15 @@ pub struct AbandonedTopic {
     pub topic: String,
 }
 
+/// A record for which an application has waited.
+pub(super) struct AwaitedRecord<'a> {
+    pub record: &'a MeasuredRecord,
+    /// Its known or likely offset.
+    pub offset: Option<Offset>,
+    /// The end of the wait, if the record's removal from the log determines that.
+    pub until: Option<u64>,
+}
+
 /// What one application has read from one partition.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PartitionProgress {
@@ -112,23 +121,22 @@ impl PartitionProgress {
         first_time_above(&self.positions, record.known_offset()?)
     }
 
-    /// Returns when it stopped waiting for a record that it passed without processing it. The position of a share group
+    /// Returns when it stopped waiting for an offset that it passed without processing it. The position of a share group
     /// is known only at the end, so the first later record counts too.
-    pub fn missed_at(&self, record: &MeasuredRecord) -> Option<u64> {
-        let overtaken_at = first_time_above(&self.highest_processed, record.known_offset()?);
-        Some(self.passed_at(record)?.min(overtaken_at.unwrap_or(u64::MAX)))
+    pub fn missed_at(&self, offset: Option<Offset>) -> Option<u64> {
+        let overtaken_at = first_time_above(&self.highest_processed, offset?);
+        Some(first_time_above(&self.positions, offset?)?.min(overtaken_at.unwrap_or(u64::MAX)))
     }
 
-    /// Returns when it stopped waiting for a record that compaction removed. The offset says nothing if the record has
-    /// none, as with `acks=0`, or if the position is from before a truncation or a deletion of the topic.
-    pub fn superseded_until(&self, record: &MeasuredRecord) -> Option<u64> {
-        let from = record.promised_at?;
-        self.missed_at(record).filter(|at| *at > from).or_else(|| self.polls_after(from).next())
+    /// Returns the end of a wait that began at `from`, for an offset that compaction removed. The offset says nothing if
+    /// the position is from before a truncation or a deletion of the topic.
+    pub fn superseded_until(&self, offset: Option<Offset>, from: u64) -> Option<u64> {
+        self.missed_at(offset).filter(|at| *at > from).or_else(|| self.polls_after(from).next())
     }
 
     /// Stores the longest time in which it waited for any of the `readable` records, and got no new one. No wait begins
     /// before `start`, and one for a record that it never reached counts until `end`, or until its topic is deleted at
-    /// `gone_at`. A record comes with the end of the wait for it, if its removal from the log determines that.
+    /// `gone_at`.
     ///
     /// The next record that it gets need not be the one that has waited longest: the send of that record may have
     /// failed, or its transaction may have held up later ones.
@@ -136,16 +144,16 @@ impl PartitionProgress {
         &self,
         client: &WaitingClient,
         tp: &PartitionName,
-        readable: &[(&MeasuredRecord, Option<u64>)],
+        readable: &[AwaitedRecord<'_>],
         (start, end, gone_at): (u64, u64, u64),
         longest: &mut Option<Outage>,
     ) {
         let polled_at: SortedMap<RecordTag, u64> = self.first_polls.iter().rev().map(|(at, tag)| (*tag, *at)).collect();
         let mut waits = Vec::new();
-        for (record, removed_at) in readable {
+        for AwaitedRecord { record, offset, until } in readable {
             let Some(from) = record.promised_at.map(|at| at.max(start)) else { continue };
             let is_processed = self.processed.contains_key(&record.tag);
-            let to = match (polled_at.get(&record.tag), removed_at, self.missed_at(record)) {
+            let to = match (polled_at.get(&record.tag), until, self.missed_at(*offset)) {
                 (None, Some(at), _) => gone_at.min(*at),
                 (_, None, None) if !is_processed => end.min(gone_at),
                 (Some(at), ..) => *at,
@@ -299,7 +307,7 @@ impl ApplicationReads {
         &self,
         (reads, joined_at): (&PartitionProgress, Option<u64>),
         (record, in_log, deleted_at): (&MeasuredRecord, Fate, Option<u64>),
-        keys: &KeyHistories,
+        keys: &KeyHistories<'_>,
     ) -> Option<Fate> {
         let passed_at = reads.passed_at(record);
         let is_before_start = Some(record.sent_at) < joined_at

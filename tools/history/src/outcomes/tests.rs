@@ -11,6 +11,7 @@ use protocol::{
 use std::any::Any;
 
 mod keys;
+mod removals;
 mod scopes;
 mod topics;
 
@@ -129,7 +130,7 @@ impl History {
 
     fn measure(self) -> Measurements {
         let deleted_at =
-            |record: &MeasuredRecord| self.deleted_at_ms.filter(|_| record.tag.operation < 3).map(|at| at * MS);
+            |_: &NamedPartition, offset: Offset| self.deleted_at_ms.filter(|_| offset < Offset(3)).map(|at| at * MS);
         let removal = |_: &MeasuredRecord| self.removal;
         let is_stored = |_: &MeasuredRecord| self.is_stored;
         self.meter.finish(Some(&FinalLog { removal: &removal, deleted_at: &deleted_at, is_stored: &is_stored }))

@@ -1,7 +1,7 @@
 //! Pure. Decides whether a record is lost. Each other fate is a question, and a record is lost if every answer is no.
 
 use super::{Fate, FinalLog, FinalPartition, MeasuredRecord, TopicRemoval};
-use crate::event::RecordTag;
+use crate::{event::RecordTag, outcomes::offsets::LikelyOffsets};
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicId};
 
@@ -48,6 +48,23 @@ impl<'a> PartitionEvidence<'a> {
     pub fn free_offsets(&self) -> FreeOffsets {
         let free_below = |offset: Offset| offset.0 - self.owners.range(..offset).count() as i64;
         FreeOffsets { before_start: free_below(self.start), before_end: self.read.end.map_or(i64::MAX, free_below) }
+    }
+
+    /// Returns the records in the order in which they take free offsets. Those that only retention can have removed come
+    /// first, because fewer offsets suit them. Those without a gap at the time of their send were probably lost.
+    pub fn in_order_of_claims<'r>(&self, records: &[&'r MeasuredRecord]) -> Vec<&'r MeasuredRecord> {
+        let may_be_stored = |record: &MeasuredRecord| match record.known_offset() {
+            Some(_) => !self.is_truncated(record),
+            None => needs_free_offset(record),
+        };
+        let likely = LikelyOffsets::of(records, self.read.end, may_be_stored);
+        let free = self.free_offsets();
+        let mut ordered = records.to_vec();
+        ordered.sort_by_cached_key(|record| {
+            let suits_any = || self.possible_removal(record).compacts && self.may_be_compacted(record, &free);
+            needs_free_offset(record).then(|| (suits_any(), !likely.has_room_for(record)))
+        });
+        ordered
     }
 
     /// Returns the fate of a record. If it was removed from an unknown offset, it takes one of the `free` offsets.
@@ -124,7 +141,7 @@ impl<'a> PartitionEvidence<'a> {
     /// Whether the log start offset has passed the record or, if its offset is unknown, can have passed it.
     fn is_before_log_start(&self, record: &MeasuredRecord, free: &FreeOffsets) -> bool {
         if let Some(offset) = record.known_offset() {
-            return offset < self.start || (self.log.deleted_at)(record).is_some();
+            return offset < self.start || (self.log.deleted_at)(&record.partition, offset).is_some();
         }
         let follows_kept_record = self.first_kept.get(&record.tag.writer).is_some_and(|kept| *kept < record.tag);
         let has_room = !needs_free_offset(record) || (free.before_start > 0 && free.before_end > 0);

@@ -33,8 +33,11 @@ impl Fixture {
     }
 
     fn fates(&self, records: &[MeasuredRecord]) -> Vec<Fate> {
-        let log =
-            FinalLog { removal: &|_| self.removal, deleted_at: &|_| self.deleted_at, is_stored: &|_| self.is_stored };
+        let log = FinalLog {
+            removal: &|_| self.removal,
+            deleted_at: &|_, _| self.deleted_at,
+            is_stored: &|_| self.is_stored,
+        };
         let records: Vec<&MeasuredRecord> = records.iter().collect();
         let mut fates = SortedMap::new();
         self.read.judge(&records, &log, &mut fates);
@@ -182,7 +185,8 @@ fn record_without_offset_is_compacted_only_while_deletion_leaves_free_offsets() 
     let removal = TopicRemoval { deletes: true, compacts: true };
     let fixture = Fixture { removal, ..Fixture::new(1, &[(2, 3)], 3) };
     let records = [0, 1, 2, 3].map(|operation| keyed(without_offset(operation), 7));
-    assert_eq!(fixture.fates(&records), [Deleted, Compacted, Lost, Present]);
+    // Nothing shows which of the three is lost. A gap is filled from its end.
+    assert_eq!(fixture.fates(&records), [Lost, Deleted, Compacted, Present]);
 }
 
 #[test]

@@ -50,7 +50,7 @@ impl History {
             self = self.at(60 * SECOND, &last);
         }
 
-        let log = FinalLog { removal: &|_| TopicRemoval::default(), deleted_at: &|_| None, is_stored: &|_| false };
+        let log = FinalLog { removal: &|_| TopicRemoval::default(), deleted_at: &|_, _| None, is_stored: &|_| false };
         let measured = match &scope {
             Some(scope) => self.meter.finish_in(scope, Some(&log)),
             None => self.meter.finish(Some(&log)),
