@@ -98,7 +98,10 @@ fn waits_on_compacted_topic_equal_those_of_a_model_with_and_without_acks() {
         let mut history = compacting().start_at(0);
         let mut keys = Vec::new();
         let mut log = Vec::<u64>::new();
-        let (mut position, mut waiting_since, mut outage, mut lag) = (0, None, 0, 0);
+        let mut position = 0;
+        let mut waiting_since = None;
+        let mut outage = 0;
+        let mut lag = 0;
         for step in 1..200_u64 {
             let now = step * 100;
             let is_draining = step > 100;
@@ -109,7 +112,8 @@ fn waits_on_compacted_topic_equal_those_of_a_model_with_and_without_acks() {
                 outage = outage.max(now - waiting_since.unwrap());
                 waiting_since = (position < keys.len() as u64).then_some(now);
             } else if chance(prf(seed, &[step, 1]), 800) {
-                let (offset, key) = (keys.len() as u64, between(prf(seed, &[step, 2]), 0, 3) as u32);
+                let offset = keys.len() as u64;
+                let key = between(prf(seed, &[step, 2]), 0, 3) as u32;
                 history = history.put(now, offset, value(key), has_acks);
                 keys.push(key);
                 log.push(offset);
