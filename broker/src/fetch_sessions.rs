@@ -101,6 +101,8 @@ pub struct LastSent {
     pub log_start_offset: Offset,
     /// The start of the offloaded records that a follower was told of.
     pub offloaded_start: Option<Offset>,
+    /// Whether a follower was told that the leader has yet to read the object store. It must learn when that ends.
+    pub awaits_store: bool,
     /// Whether the response carries more than these offsets: records, a diverging epoch, a preferred read replica or a
     /// request to sync.
     pub has_more: bool,
@@ -269,7 +271,7 @@ impl Session {
         let is_behind = cached.params.high_watermark < high_watermark.0
             || is_follower && cached.params.log_start_offset < log_start_offset.0;
         let changed = cached.last_sent != current;
-        cached.last_sent = current;
+        cached.last_sent = current.filter(|_| !sent.awaits_store);
         if has_more {
             self.move_to_end(tp);
         }

@@ -199,11 +199,13 @@ impl Broker {
         incarnation_id: IncarnationId,
         loaded: LoadedReplicas,
     ) -> Self {
-        let LoadedReplicas { partitions, previous_broker_epoch, corrupt_logs: corrupt, channels } = loaded;
+        let LoadedReplicas { partitions, previous_broker_epoch, corrupt_logs: corrupt, removed_logs, channels } =
+            loaded;
         let mut registration = registration(&config, incarnation_id, network.endpoints(), &partitions);
         let BrokerNetwork { inter_broker, others, security, brokers, controller_login: login } = network;
         let unused_proof = previous_broker_epoch.filter(|_| corrupt.is_empty());
         registration.corrupt_logs = corrupt;
+        registration.removed_logs = removed_logs;
         let fetching = fetcher_config(&config, brokers.clone());
         let cluster_id = config.cluster_id.clone();
         let (links, source, voters_link) = links(&config, &partitions, brokers, login);
@@ -681,6 +683,7 @@ fn registration(
         rack: config.rack.clone(),
         directories: partitions.online_directories(),
         corrupt_logs: Vec::new(),
+        removed_logs: Vec::new(),
         checkpoint: partitions.read_metadata_checkpoint(),
     }
 }

@@ -22,8 +22,8 @@ use contact::ControllerContact;
 use metadata::record::{Endpoint, FeatureRange};
 use protocol::{
     error_code::ErrorCode,
-    ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, PartitionIndex},
-    internal::{CleanShutdownProof, MetadataCheckpoint, heartbeat_age},
+    ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, PartitionIndex, TopicPartition},
+    internal::{CleanShutdownProof, MetadataCheckpoint, heartbeat_age, with_removed_logs},
     messages::{
         BrokerHeartbeatRequest, BrokerRegistrationRequest, StrBytes,
         broker_registration_request::{Feature, Listener},
@@ -59,6 +59,8 @@ pub struct RegistrationInfo {
     pub directories: Vec<DirectoryId>,
     /// The logs that have lost records since the last clean shutdown, if there was one.
     pub corrupt_logs: Vec<(String, PartitionIndex)>,
+    /// The logs that have vanished from the broker's log directories while it was down.
+    pub removed_logs: Vec<TopicPartition>,
     /// The metadata position that the broker had reached before this start.
     pub checkpoint: Option<MetadataCheckpoint>,
 }
@@ -328,6 +330,6 @@ impl RegistrationInfo {
         if let Some(checkpoint) = &self.checkpoint {
             checkpoint.add_to(&mut request);
         }
-        request
+        with_removed_logs(request, &self.removed_logs)
     }
 }

@@ -29,6 +29,7 @@ pub mod config;
 pub mod context;
 pub mod idle;
 pub mod isr;
+pub mod placeholder;
 pub mod position;
 pub mod producer_limit;
 pub mod purgatory;

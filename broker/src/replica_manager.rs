@@ -135,7 +135,7 @@ struct Checkpoints {
     log_starts: Checkpoint,
     first_dirty_offsets: Checkpoint,
     topic_ids: topic_ids::TopicIds,
-    /// The logs that exist but could not be opened. Their checkpoint entries are retained.
+    /// The logs that could not be opened or found. Their checkpoint entries are retained.
     unopened: SortedSet<(String, PartitionIndex)>,
     /// Whether one of those logs could not be marked as unrecovered, in which case no clean shutdown file may be written.
     is_any_unmarked: bool,

@@ -80,6 +80,8 @@ pub struct FetchedPartition<S> {
     pub offloaded_start: Option<LogStart>,
     /// The leader's log end offset, if the follower is to sync its log (specific to gregor, version 12 and later).
     pub sync_request: Option<Offset>,
+    /// For a follower, whether the leader has yet to read the object store (specific to gregor, version 12 and later).
+    pub awaits_store: bool,
     /// The record data, in order. Empty slices are allowed.
     pub records: Vec<S>,
 }
@@ -122,6 +124,7 @@ impl<S> FetchedPartition<S> {
             compaction: None,
             offloaded_start: None,
             sync_request: None,
+            awaits_store: false,
             records: Vec::new(),
         }
     }
@@ -243,7 +246,7 @@ impl<S> Writer<S> {
         }
     }
 
-    fn partition(&mut self, partition: FetchedPartition<S>, len: &impl Fn(&S) -> usize) {
+    fn partition(&mut self, mut partition: FetchedPartition<S>, len: &impl Fn(&S) -> usize) {
         self.out.put_i32(partition.partition.0);
         self.out.put_i16(partition.error_code.code());
         self.out.put_i64(partition.high_watermark.0);
@@ -255,11 +258,9 @@ impl<S> Writer<S> {
         if self.version >= 11 {
             self.out.put_i32(partition.preferred_read_replica.0);
         }
-        self.records(partition.records, len);
+        self.records(std::mem::take(&mut partition.records), len);
         if self.flexible {
-            let FetchedPartition { diverging_epoch, current_leader, compaction, offloaded_start, sync_request, .. } =
-                partition;
-            self.partition_tags(diverging_epoch, current_leader, compaction, offloaded_start, sync_request);
+            self.partition_tags(&partition);
         }
     }
 
@@ -278,20 +279,23 @@ impl<S> Writer<S> {
         }
     }
 
-    fn partition_tags(
-        &mut self,
-        diverging: Option<EpochEndOffset>,
-        leader: Option<(BrokerId, LeaderEpoch)>,
-        compaction: Option<CompactionState>,
-        offloaded_start: Option<LogStart>,
-        sync_request: Option<Offset>,
-    ) {
+    fn partition_tags(&mut self, partition: &FetchedPartition<S>) {
+        let FetchedPartition {
+            diverging_epoch: diverging,
+            current_leader: leader,
+            compaction,
+            offloaded_start,
+            sync_request,
+            awaits_store,
+            ..
+        } = *partition;
         let are_present = [
             diverging.is_some(),
             leader.is_some(),
             compaction.is_some(),
             offloaded_start.is_some(),
             sync_request.is_some(),
+            awaits_store,
         ];
         varint::put_unsigned(&mut self.out, are_present.into_iter().map(u32::from).sum());
         if let Some(diverging) = diverging {
@@ -312,6 +316,9 @@ impl<S> Writer<S> {
         }
         if let Some(leader_end) = sync_request {
             self.tagged(crate::internal::SYNC_REQUEST_TAG.unsigned_abs(), |writer| writer.out.put_i64(leader_end.0));
+        }
+        if awaits_store {
+            self.tagged(crate::internal::AWAITS_STORE_TAG.unsigned_abs(), |_| {});
         }
     }
 

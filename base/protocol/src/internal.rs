@@ -23,6 +23,7 @@ mod node_condition;
 mod rebalance_history;
 mod registration;
 mod remote_tier;
+mod removed_logs;
 mod repair;
 mod transactions;
 
@@ -44,7 +45,9 @@ pub use log_start::LogStart;
 pub use node_condition::{ConditionSeverity, DirectoryState, NodeCondition};
 pub use rebalance_history::{RebalanceHistory, RebalanceSummary};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
-pub use remote_tier::{RemoteTierReport, RestoreReport};
+pub(crate) use remote_tier::AWAITS_STORE_TAG;
+pub use remote_tier::{RemoteTierReport, RestoreReport, leader_awaits_store};
+pub use removed_logs::{removed_logs, with_removed_logs};
 pub use repair::{
     DamageReport, LogCondition, LogDescription, RepairStatus, ReplicaReadRequest, ReplicaReadResponse,
     accepts_data_loss, has_strays, with_accepted_data_loss, with_strays,
@@ -185,7 +188,8 @@ pub struct ReplicaLogInfo {
     pub current_leader_epoch: LeaderEpoch,
     /// The extent of the replica's log, or `None` if the replica has no readable log.
     pub log: Option<LogExtent>,
-    /// Whether the log is damaged. A leader reports that in order to hand over its leadership.
+    /// Whether the log is damaged. A leader reports that in order to hand over its leadership. A placeholder counts as
+    /// damaged if the log that it stands in for was removed from an online log directory.
     pub is_corrupt: bool,
     /// Whether the log is an empty placeholder for one that was removed, or is in a missing log directory.
     pub is_placeholder: bool,

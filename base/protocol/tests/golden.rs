@@ -168,6 +168,7 @@ fn fetched_partition(data: PartitionData, version: i16) -> FetchedPartition<Byte
         compaction: None,
         offloaded_start: None,
         sync_request: None,
+        awaits_store: false,
         preferred_read_replica: data.preferred_read_replica.into(),
         records: vec![first, records],
     }

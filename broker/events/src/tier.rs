@@ -13,6 +13,8 @@ pub struct TierEvent {
     pub log_start_offset: Option<Offset>,
     /// `None` unless it is elected and has read the manifest.
     pub tier: Option<RemoteTier>,
+    /// Whether it has yet to learn that its log is no older than the object store.
+    pub awaits_store: bool,
 }
 
 impl Event for TierEvent {

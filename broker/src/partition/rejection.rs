@@ -63,9 +63,9 @@ pub enum AppendRejection {
     /// The leader of a tiered mirror cannot tell a copier its log start offset (`OFFSET_NOT_AVAILABLE`).
     #[error("the leader has not read the manifest in tiered storage yet")]
     StartUnknown,
-    /// The cluster was restored from a backup, and the object store has records at the next offsets
+    /// The object store has records at the next offsets, or may have because all replicas were down
     /// (`KAFKA_STORAGE_ERROR`).
-    #[error("the object store has records that the restored log lacks: see `gregor cluster take-store`")]
+    #[error("the object store may have records that the log lacks: run `gregor doctor`")]
     BehindStore,
 }
 

@@ -29,6 +29,7 @@ pub mod roles;
 pub mod stalls;
 pub mod status;
 mod stopping;
+mod store_wait;
 mod throttling;
 mod tiering;
 pub mod transactions;
@@ -90,6 +91,8 @@ pub struct Replica {
     log: TrackedLog,
     /// `None` unless the topic is tiered and this replica is elected.
     remote: Option<Box<RemoteSession>>,
+    /// Whether nothing has shown since the broker's start that the log is not an old copy: see [`store_wait`].
+    may_be_restored: bool,
     /// The last leader epoch in which this log was a prefix of the leader's.
     agreed_epoch: Option<LeaderEpoch>,
     /// The number of the log's truncations when the empty log was last seeded with the leader's producer state.
@@ -167,6 +170,7 @@ impl Partition {
                 transactions: LeaderTransactions::default(),
                 log: TrackedLog::new(log, changes.clone()),
                 remote: None,
+                may_be_restored: true,
                 agreed_epoch: None,
                 producers_seeded: None,
                 pending_lead_in: None,

@@ -502,6 +502,7 @@ fn follower_discards_last_epoch_when_last_leader_epoch_is_corrupt() {
                 log_start_offset: Offset(0),
                 compaction: Default::default(),
                 sync_request: None,
+                awaits_store: false,
             };
             follower.partition.locked().append_as_follower(&position, &data).map(|result| result.is_current)
         };
@@ -530,6 +531,7 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
             log_start_offset: Offset(0),
             compaction: Default::default(),
             sync_request: None,
+            awaits_store: false,
         };
         assert!(follower.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
         assert!(
@@ -546,6 +548,7 @@ fn follower_discards_fetch_response_when_offset_or_epoch_is_stale() {
             log_start_offset: Offset(0),
             compaction: Default::default(),
             sync_request: None,
+            awaits_store: false,
         };
         assert!(
             !follower.partition.locked().append_as_follower(&position, &late).unwrap().is_current,

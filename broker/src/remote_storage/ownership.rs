@@ -87,6 +87,11 @@ pub(crate) fn is_owner(remote: &RemoteStorage, current_image: &CurrentImage) -> 
     remote.health.lock().owned_id.as_ref().is_some_and(|id| StoreId::of(&image).admits(id))
 }
 
+/// Returns whether this process has found the store that the metadata names, whichever copy of the cluster owns it.
+pub(crate) fn has_found_store(remote: &RemoteStorage, current_image: &CurrentImage) -> bool {
+    is_owner(remote, current_image) || awaits_take_over(remote)
+}
+
 /// Fails unless the cluster owns the store. If that is not known, it first waits for a renewal of the owner record.
 pub(crate) async fn check(remote: &RemoteStorage, current_image: &CurrentImage) -> Result<(), RemoteError> {
     while !is_owner(remote, current_image) {

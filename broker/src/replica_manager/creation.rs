@@ -3,14 +3,8 @@
 //! A replaced disk is a different log directory, so an empty log on it is never mistaken for the old one
 //! (`Image::is_online`). The broker creates that log only if another replica is the leader, or if no other replica can
 //! have the records. In the second case only one replica creates its log, as the candidate of an operator's unclean
-//! election. It reports that log as a placeholder and the others report no log, so that unclean recovery keeps waiting
-//! for all the missing directories.
-//!
-//! A replica in the LastKnownELR whose partition directory was removed reports a placeholder too. Unclean recovery
-//! then waits for all other replicas, instead of taking the empty log for that of a partition without records.
-//!
-//! A log stays a placeholder until its broker sees a leader. The marker has no leader epoch, so nothing tells whether a
-//! leader has come and gone since. `docs/failures.md` describes the resulting limit.
+//! election. It reports that log as a [placeholder] and the others report no log, so that unclean recovery keeps waiting
+//! for all the missing directories. The same holds for a partition with one replica.
 //!
 //! A full disk does not fail the log directory here: the creation is retried.
 //!
@@ -23,14 +17,15 @@ use super::{HostedPartition, LogDirectory, ReplicaManager, ReplicaMap, is_out_of
 use crate::clock::wall_now;
 use crate::partition::Partition;
 use crate::partition::context::DirAssignment;
+use crate::partition::placeholder;
 use collections::SortedMap;
 use metadata::image::{Image, PartitionImage};
-use protocol::ids::{BrokerId, DirectoryId, PartitionEpoch, TopicPartition};
+use protocol::ids::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, TopicPartition};
 use runtime::disk::{Disk, DiskWork, OpenMode};
 use runtime::{mutant, reachable, task, time};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::{Log, LogConfig, LogError, directory};
+use storage::{Log, LogError, directory};
 
 /// The poll interval while an earlier topic of the same name still occupies the directory name.
 const NAME_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -170,6 +165,11 @@ impl ReplicaManager {
         self.update_or_defer(partition.id(), |image| {
             self.configure(image, partition);
             if let Some(state) = image.partition(partition.id()) {
+                if is_new_partition(state, self.context.local)
+                    && let Ok(mut replica) = partition.lock()
+                {
+                    replica.trust_log();
+                }
                 self.update(partition, state, None);
             }
         });
@@ -278,9 +278,15 @@ impl ReplicaManager {
         } else {
             self.remove_checkpoints(dir_index, topic, tp.partition).await
         };
-        let is_placeholder = state.is_some_and(|state| is_placeholder(&image, state, local));
+        let placeholder = state.and_then(|state| placeholder::for_new_log(&image, state, local));
+        if placeholder.is_some() {
+            tracing::warn!(
+                partition = %tp, %topic,
+                "log of this replica is missing and the partition has no leader: creating an empty placeholder"
+            );
+        }
         let created = match cleared {
-            Ok(()) => create_empty(disk, name, tp, config, is_placeholder).await,
+            Ok(()) => Log::create_with(disk, name, tp, config, placeholder, wall_now()).await,
             Err(error) => Err(error),
         };
         drop(permit);
@@ -454,32 +460,10 @@ fn replica_to_start_empty(image: &Image, state: &PartitionImage) -> Option<Broke
     })
 }
 
-/// Returns whether a new log stands in for a missing one that unclean recovery must compare with other replicas' logs.
-fn is_placeholder(image: &Image, state: &PartitionImage, local: BrokerId) -> bool {
-    let is_missing = if image.is_online(state, local) {
-        // It had a log in this directory, so that was removed.
-        state.last_known_elr.contains(&local)
-    } else {
-        state.directory_of(local) != DirectoryId::LOST
-    };
-    let has_others = state.replicas.iter().any(|replica| *replica != local && image.broker(*replica).is_some());
-    state.leader.is_none() && is_missing && has_others
-}
-
-async fn create_empty(
-    disk: &Disk,
-    name: &str,
-    tp: TopicPartition,
-    config: LogConfig,
-    is_placeholder: bool,
-) -> Result<Log, LogError> {
-    let mut log = Log::create(disk, name, tp.topic_id, tp.partition, config, wall_now()).await?;
-    if is_placeholder {
-        // Once the broker reports the new directory, only this marker recalls the missing one.
-        log.set_placeholder(true)?;
-        log.flush().await?;
-    }
-    Ok(log)
+/// Returns whether the partition of a log that was just created cannot be older than this broker's process: it still has
+/// its first leader, or has this replica in its ISR although the replica has never fetched.
+fn is_new_partition(state: &PartitionImage, local: BrokerId) -> bool {
+    state.leader_epoch == LeaderEpoch(0) || state.isr.contains(&local) && state.leader != Some(local)
 }
 
 /// Returns the total size of the files in a directory, in bytes.

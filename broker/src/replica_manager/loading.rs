@@ -82,6 +82,8 @@ pub struct LoadedReplicas {
     pub previous_broker_epoch: Option<BrokerEpoch>,
     /// The logs that failed to open, or that lost records despite the clean shutdown.
     pub corrupt_logs: Vec<(String, PartitionIndex)>,
+    /// The logs that the broker had before this start, and that are in none of its log directories.
+    pub removed_logs: Vec<TopicPartition>,
     /// The channels that the tasks in `replication` consume.
     pub channels: ReplicationChannels,
 }
@@ -202,6 +204,7 @@ impl ReplicaManager {
             }
         }
         let unclaimed = deduplicate_logs(logs, &opened).await?;
+        let removed_logs = note_removed_logs(&opened, &unclaimed).await;
         sometimes!(proof.is_some(), "a broker starts with proof of a clean shutdown");
         let partitions = Self {
             context,
@@ -232,6 +235,7 @@ impl ReplicaManager {
             partitions: Arc::new(partitions),
             previous_broker_epoch: proof,
             corrupt_logs: corrupt_logs.into_iter().collect(),
+            removed_logs,
             channels,
         })
     }
@@ -460,10 +464,33 @@ async fn load_logs(
     Ok(corrupt_logs)
 }
 
+/// Returns the logs of the topic id checkpoints that are not `found`, and did not merely fail to open. Their entries are
+/// retained, in case the broker stops before the controller has heard of them.
+async fn note_removed_logs(
+    opened: &[OpenedDirectory],
+    found: &SortedMap<TopicPartition, Arc<Partition>>,
+) -> Vec<TopicPartition> {
+    let mut removed = Vec::new();
+    for opened in opened.iter().filter(|opened| !opened.directory.has_failed()) {
+        let mut checkpoints = opened.directory.checkpoints.lock().await;
+        let Checkpoints { topic_ids, unopened, .. } = &mut *checkpoints;
+        for (name, topic_id) in &*topic_ids {
+            let Some((topic, partition)) = directory::parse_name(name) else { continue };
+            let tp = TopicPartition { topic_id: *topic_id, partition };
+            if !found.contains_key(&tp) && unopened.insert((topic.to_owned(), partition)) {
+                removed.push(tp);
+            }
+        }
+    }
+    removed
+}
+
 /// Removes a directory without a log if it has only the files of an interrupted creation: the log may have been created
 /// in another log directory since. An empty one stays, because an operator may have prepared it on another disk.
 fn remove_if_unfinished(disk: &Disk, name: &str) {
-    let is_of_creation = |file: &str| file == "00000000000000000000.log" || file == "partition.metadata.tmp";
+    let is_of_creation = |file: &str| {
+        ["00000000000000000000.log", "partition.metadata.tmp", "placeholder", "placeholder.tmp"].contains(&file)
+    };
     let entries = disk.list(name).unwrap_or_default();
     if !entries.is_empty()
         && entries.iter().all(|entry| is_of_creation(&entry.name))

@@ -162,11 +162,13 @@ impl ReplicaManager {
     /// Moves a replica to a [`Self::move_target`]. If the replica is already there, any ongoing move is cancelled.
     ///
     /// # Errors
-    /// `KAFKA_STORAGE_ERROR` if its directory has failed.
+    /// `KAFKA_STORAGE_ERROR` if its directory has failed, or if it is a placeholder, whose copy would pass for the log.
     pub fn move_replica(self: &Arc<Self>, partition: Arc<Partition>, to: usize) -> Result<(), ErrorCode> {
-        if partition.lock_unless_stalled().map_err(storage_error)?.is_offline() {
+        let replica = partition.lock_unless_stalled().map_err(storage_error)?;
+        if replica.is_offline() || replica.log().placeholder().is_some() {
             return Err(ErrorCode::KafkaStorageError);
         }
+        drop(replica);
         self.start_move(partition, to);
         Ok(())
     }

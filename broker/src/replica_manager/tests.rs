@@ -61,6 +61,8 @@ pub(crate) struct Fixture {
     channels: Option<ReplicationChannels>,
     /// The logs that the last start reported as corrupt.
     corrupt_logs: Vec<(String, PartitionIndex)>,
+    /// The logs that it reported as removed.
+    removed_logs: Vec<TopicPartition>,
 }
 
 impl Fixture {
@@ -73,6 +75,7 @@ impl Fixture {
             partitions: None,
             channels: None,
             corrupt_logs: Vec::new(),
+            removed_logs: Vec::new(),
         }
     }
 
@@ -93,6 +96,7 @@ impl Fixture {
         self.partitions = Some(loaded.partitions);
         self.channels = Some(loaded.channels);
         self.corrupt_logs = loaded.corrupt_logs;
+        self.removed_logs = loaded.removed_logs;
         loaded.previous_broker_epoch
     }
 

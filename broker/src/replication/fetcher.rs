@@ -39,7 +39,7 @@ use metadata::config::broker_keys;
 use partitions::{FetcherId, Visit};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
-use protocol::internal::{CompactionState, LogStart, sync_request};
+use protocol::internal::{CompactionState, LogStart, leader_awaits_store, sync_request};
 use protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, StrBytes,
     fetch_request::ReplicaState,
@@ -475,6 +475,7 @@ fn leader_data(data: &PartitionData) -> LeaderData<'_> {
         offloaded_start: LogStart::of_leader(data),
         compaction: CompactionState::of_leader(data),
         sync_request: sync_request(data),
+        awaits_store: leader_awaits_store(data),
     }
 }
 

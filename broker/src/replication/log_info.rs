@@ -18,6 +18,7 @@ use runtime::sync::Shutdown;
 use runtime::time;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::placeholder::LogAbsence;
 
 /// The interval between reports while a partition has no leader.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -99,10 +100,11 @@ fn log_info(tp: TopicPartition, state: &PartitionImage, replica: &Replica) -> Re
     if replica.is_offline() {
         return empty_info(tp, state);
     }
+    let absence = replica.log().placeholder().map(|placeholder| placeholder.absence);
     let is_corrupt = match state.leader {
         Some(_) => replica.is_damaged(),
         // Missing first segments do not change where a log ends, so they must not delay an election.
-        None => replica.log().is_damaged_after_start(),
+        None => replica.log().is_damaged_after_start() || absence == Some(LogAbsence::RemovedLog),
     };
     let mut extent = replica.extent();
     if state.leader.is_some()
@@ -110,12 +112,7 @@ fn log_info(tp: TopicPartition, state: &PartitionImage, replica: &Replica) -> Re
     {
         extent.epochs = vec![(epoch, extent.end)];
     }
-    ReplicaLogInfo {
-        log: Some(extent),
-        is_corrupt,
-        is_placeholder: replica.log().is_placeholder(),
-        ..empty_info(tp, state)
-    }
+    ReplicaLogInfo { log: Some(extent), is_corrupt, is_placeholder: absence.is_some(), ..empty_info(tp, state) }
 }
 
 fn empty_info(partition: TopicPartition, state: &PartitionImage) -> ReplicaLogInfo {

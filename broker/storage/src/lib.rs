@@ -58,6 +58,7 @@ mod gap_index;
 mod index;
 mod markers;
 mod offset_index;
+pub mod placeholder;
 mod recovery;
 mod retention;
 mod scanner;

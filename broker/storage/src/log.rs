@@ -31,6 +31,7 @@ use crate::{
     inspection::Rewrite,
     leader_epochs::{EpochEndOffset, EpochEntry, LeaderEpochs},
     markers::Marker,
+    placeholder::Placeholder,
     producer_state::ProducerState,
     recovery,
     segment::{Segment, file_order, stem},
@@ -114,8 +115,8 @@ pub struct Log {
     pub(crate) compaction: CompactionState,
     pub(crate) is_read_only: bool,
     pub(crate) hides_tail: bool,
-    /// Whether the directory has the marker file for a log that stands in for a missing one.
-    pub(crate) is_placeholder: bool,
+    /// The contents of the marker file for a log that stands in for a missing one.
+    pub(crate) placeholder: Option<Placeholder>,
     /// The offset in the marker file for the truncations since the recovery point was checkpointed.
     pub(crate) truncated_to: Option<Offset>,
     /// The offset below which the log is known to be compacted.
@@ -394,29 +395,30 @@ impl Log {
         }
     }
 
-    /// Whether the log is empty and stands in for one in a missing log directory, as recorded by
-    /// [`Self::set_placeholder`].
-    pub fn is_placeholder(&self) -> bool {
-        self.is_placeholder && self.log_end_offset() == Offset::ZERO
+    /// Returns the marker of a log that is empty, and stands in for one that the broker cannot find.
+    pub fn placeholder(&self) -> Option<Placeholder> {
+        self.placeholder.filter(|_| self.log_end_offset() == Offset::ZERO)
     }
 
-    /// Records whether the log stands in for a missing one in a marker file, which the next flush makes durable.
+    /// Replaces or removes the marker of a placeholder. The next flush makes that durable.
     ///
     /// # Errors
     /// On an I/O error, which takes the log offline.
-    pub fn set_placeholder(&mut self, is_placeholder: bool) -> Result<(), LogError> {
-        if self.is_placeholder == is_placeholder {
+    pub fn set_placeholder(&mut self, placeholder: Option<Placeholder>) -> Result<(), LogError> {
+        if self.placeholder == placeholder {
             return Ok(());
         }
         self.check_online()?;
-        let marked = if is_placeholder {
-            Marker::Placeholder.create(&self.disk, &self.directory).map(drop)
-        } else {
-            Marker::Placeholder.remove(&self.disk, &self.directory)
+        let marked = match placeholder {
+            Some(placeholder) => {
+                let written = placeholder.write(&self.disk, &self.directory);
+                written.map(|file| self.durability.register_aux_file(Offset::ZERO, file))
+            }
+            None => Marker::Placeholder.remove(&self.disk, &self.directory),
         };
         self.offline_on_error(marked)?;
         self.durability.dir_changed();
-        self.is_placeholder = is_placeholder;
+        self.placeholder = placeholder;
         Ok(())
     }
 

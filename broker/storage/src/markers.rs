@@ -1,4 +1,4 @@
-//! The marker files in a partition directory. They are empty, so they need neither space nor a checksum.
+//! The marker files in a partition directory. Their names say what they mark, so they need no checksum.
 
 use crate::{error::LogError, recovery::remove_if_present};
 use protocol::{
@@ -14,7 +14,7 @@ pub(crate) enum Marker {
     Compacted,
     /// What compaction has removed. The name has the numbers, so a rename changes them atomically.
     Compaction(CompactionState),
-    /// The log was created in place of one in a missing log directory, and has had no leader since.
+    /// The log stands in for one that the broker cannot find: see [`crate::placeholder`].
     Placeholder,
     /// The log was truncated to this offset, from which on the checkpointed recovery point does not apply.
     Truncated(Offset),

@@ -35,6 +35,7 @@ use crate::{
     log::{DirectorySync, Log, RecoveryMode},
     markers::Marker,
     offset_index::OffsetIndex,
+    placeholder::Placeholder,
     producer_state::ProducerState,
     segment::{Segment, corrupt, file_order::remove_segment, stem},
     stray::{SegmentTail, StrayCopy},
@@ -87,7 +88,21 @@ impl Log {
         config: LogConfig,
         now: WallMillis,
     ) -> Result<Self, LogError> {
-        let partition = TopicPartition { topic_id, partition };
+        Self::create_with(disk, directory, TopicPartition { topic_id, partition }, config, None, now).await
+    }
+
+    /// Like [`Self::create`], for a log that may be a placeholder. No crash leaves such a log without its marker.
+    ///
+    /// # Errors
+    /// See [`Self::create`].
+    pub async fn create_with(
+        disk: &Disk,
+        directory: &str,
+        partition: TopicPartition,
+        config: LogConfig,
+        placeholder: Option<Placeholder>,
+        now: WallMillis,
+    ) -> Result<Self, LogError> {
         let task_disk = disk.clone();
         let name = directory.to_owned();
         let created = disk.blocking(DiskWork::Create, move || create_first_segment(&task_disk, &name, now)).await;
@@ -95,11 +110,16 @@ impl Log {
             return Err(LogError::AlreadyExists { directory: directory.to_owned() });
         };
 
-        let metadata = partition_metadata::encode(topic_id);
+        if let Some(placeholder) = placeholder {
+            let path = Marker::Placeholder.path(directory);
+            let written = disk.write_atomically(&path, placeholder.encode().as_bytes()).await;
+            written.map_err(|error| LogError::io("write", path, error))?;
+        }
+        let metadata = partition_metadata::encode(partition.topic_id);
         let committed = disk.commit_directory(directory, PARTITION_METADATA, metadata.as_bytes()).await;
         committed.map_err(|error| LogError::io("write", format!("{directory}/{PARTITION_METADATA}"), error))?;
 
-        let log = new_log(disk, directory, partition, config, vec![segment]);
+        let log = Log { placeholder, ..new_log(disk, directory, partition, config, vec![segment]) };
         emit_opened(&log, 0);
         Ok(log)
     }
@@ -125,7 +145,7 @@ fn new_log(disk: &Disk, directory: &str, partition: TopicPartition, config: LogC
         compaction: CompactionState::default(),
         is_read_only: false,
         hides_tail: false,
-        is_placeholder: false,
+        placeholder: None,
         truncated_to: None,
         first_dirty_offset: Offset::ZERO,
         truncations: Arc::new(AtomicU64::new(0)),
@@ -341,6 +361,7 @@ struct LogLoader {
     /// Whether offset gaps between batches are allowed.
     gaps: bool,
     markers: Vec<Marker>,
+    placeholder: Option<Placeholder>,
     segments: Vec<Segment>,
     epochs: LeaderEpochs,
     snapshots: SortedSet<Offset>,
@@ -389,6 +410,7 @@ impl LogLoader {
             is_from_kafka,
             gaps: config.compacts || is_from_kafka,
             markers: Vec::new(),
+            placeholder: None,
             segments: Vec::new(),
             epochs: LeaderEpochs::default(),
             snapshots: SortedSet::new(),
@@ -469,7 +491,7 @@ impl LogLoader {
             durability: Durability::new(&self.disk, &self.directory, self.partition, recovery_point, end, stored),
             gaps: self.gaps,
             compaction: compaction.max().unwrap_or_default(),
-            is_placeholder: self.has(Marker::Placeholder),
+            placeholder: self.placeholder,
             truncated_to: self.truncated_to(),
             first_dirty_offset: start,
             ..new_log(&self.disk, &self.directory, self.partition, self.config.clone(), mem::take(&mut self.segments))

@@ -27,6 +27,7 @@ const EARLIEST: i64 = -2;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
+const WRITE_WITHOUT_STORE: &str = "gregor.remote.log.write.without.store.enable";
 const ALL: [&str; 3] = ["a", "b", "c"];
 
 /// Three brokers with the topic `orders`, whose records are all offloaded.
@@ -472,6 +473,66 @@ fn restored_leader_refuses_writes_until_it_continues_after_the_store() {
 }
 
 #[test]
+fn restored_leader_and_its_successor_refuse_writes_while_the_store_is_out_of_reach() {
+    run(36, || async {
+        let mut orders = Offloaded::start().await;
+        let backup = orders.back_up_and_go_on().await;
+        let stored = read(&orders.to_leader, "orders", 0).await;
+        orders.cluster.restore(backup).await;
+        orders.break_store(StoreFault::Outage);
+        orders.reconnect().await;
+        assert_eq!(orders.write("early").await, ErrorCode::KafkaStorageError);
+
+        let first_leader = leader(&orders.to_leader, "orders", 0).await;
+        orders.fail_over().await;
+        assert_eq!(orders.write("early").await, ErrorCode::KafkaStorageError);
+
+        orders.cluster.boot(first_leader);
+        for id in 1..=3 {
+            remove_fault(orders.cluster.host(id), StoreFault::Outage);
+        }
+        orders.reconnect().await;
+        orders.take_store().await;
+        orders.reconnect().await;
+        assert_eq!(orders.write("late").await, ErrorCode::None);
+        assert_eq!(read(&orders.to_leader, "orders", 0).await, [stored, vec!["late".to_owned()]].concat());
+    });
+}
+
+#[test]
+fn followers_of_idle_partition_learn_that_their_leader_has_read_the_store() {
+    run(37, || async {
+        let mut orders = Offloaded::start().await;
+        orders.break_store(StoreFault::Outage);
+        orders.cluster.back_up().await;
+        orders.reconnect().await;
+        let first_leader = leader(&orders.to_leader, "orders", 0).await;
+        remove_fault(orders.cluster.host(first_leader), StoreFault::Outage);
+        time::sleep(Duration::from_secs(10)).await;
+
+        orders.fail_over().await;
+        assert_eq!(orders.write("d").await, ErrorCode::None);
+    });
+}
+
+#[test]
+fn operator_ends_wait_for_the_store_after_all_replicas_have_crashed() {
+    run(38, || async {
+        let mut orders = Offloaded::start().await;
+        orders.break_store(StoreFault::Outage);
+        (1..=3).for_each(|id| orders.cluster.power_off(id));
+        time::sleep(Duration::from_millis(100)).await;
+        (1..=3).for_each(|id| orders.cluster.boot(id));
+        orders.reconnect().await;
+        assert_ne!(orders.write("d").await, ErrorCode::None);
+
+        orders.set_on_brokers(WRITE_WITHOUT_STORE, Some("true")).await;
+        orders.reconnect().await;
+        assert_eq!(orders.write("d").await, ErrorCode::None);
+    });
+}
+
+#[test]
 fn records_at_offsets_of_the_store_are_quarantined_when_it_is_taken_over() {
     run(31, || async {
         let mut orders = Offloaded::start().await;
@@ -480,6 +541,7 @@ fn records_at_offsets_of_the_store_are_quarantined_when_it_is_taken_over() {
         orders.cluster.restore(backup).await;
         orders.break_store(StoreFault::Outage);
         orders.reconnect().await;
+        orders.set_on_brokers(WRITE_WITHOUT_STORE, Some("true")).await;
         // The log gets longer than the manifest.
         for _ in 0..10 {
             assert_eq!(orders.write("early").await, ErrorCode::None);

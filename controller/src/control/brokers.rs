@@ -23,7 +23,8 @@ use super::directories;
 use super::draft::MetadataDraft;
 use super::partitions::{
     RemovalKind, elect_missing_leaders, has_leaderships, is_metadata_lost, recover_from_restore, recover_if_lost,
-    remove_broker, remove_corrupt, remove_offline_from_elr, remove_offline_replicas, unassign_replaced_dirs,
+    remove_broker, remove_corrupt, remove_offline_from_elr, remove_offline_replicas, reset_only_replicas,
+    unassign_replaced_dirs,
 };
 use super::sessions::BrokerSessions;
 use collections::{SortedMap, SortedSet};
@@ -33,7 +34,7 @@ use metadata::image::{BrokerImage, Image, METADATA_VERSION};
 use metadata::record::{Endpoint, FeatureRange, Record, SecurityProtocol};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, IncarnationId, MonotonicMillis};
-use protocol::internal::{CleanShutdownProof, MetadataCheckpoint};
+use protocol::internal::{CleanShutdownProof, MetadataCheckpoint, removed_logs};
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
@@ -246,6 +247,7 @@ fn write_registration(
         unassign_replaced_dirs(draft, broker_id);
     }
     remove_offline_from_elr(draft, broker_id);
+    reset_only_replicas(draft, broker_id, removed_logs(request));
     broker_epoch
 }
 

@@ -215,6 +215,12 @@ impl Fixture {
         self.report(id, info)
     }
 
+    /// Reports an empty log that stands in for one that has vanished from its log directory.
+    pub fn report_removed_log(&mut self, id: i32, partition: TopicPartition) -> ErrorCode {
+        let log = Some(LogExtent::default());
+        self.report(id, ReplicaLogInfo { log, is_placeholder: true, is_corrupt: true, ..self.no_log(partition) })
+    }
+
     /// Reports that a replica has no usable log.
     pub fn report_no_log(&mut self, id: i32, partition: TopicPartition) -> ErrorCode {
         self.report(id, self.no_log(partition))

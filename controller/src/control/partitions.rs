@@ -17,7 +17,7 @@ mod recovery;
 mod restore;
 
 pub(super) use elect_leaders::{elect, error_response as election_error_response};
-pub(super) use lost::{mark_replica_lost, remove_offline_from_elr, reset_replica};
+pub(super) use lost::{mark_replica_lost, remove_offline_from_elr, reset_only_replicas, reset_replica};
 pub(super) use proposals::alter;
 pub(super) use reassignment::{list as list_reassignments, reassign};
 pub(super) use recovery::recover;

@@ -586,11 +586,17 @@ impl Runner {
         }
     }
 
-    /// Returns whether a partition without a leader waits for a missing log directory, for a lost node that had all
+    /// Returns whether a partition without a leader waits for a missing log, for a lost node that had all
     /// committed records, or because of `unclean.recovery.strategy=None`. A lost node that had fallen behind is no reason
     /// to wait, as the mutant `recovery-waits-for-every-replica` does.
     fn waits_for_operator(&self, ledger: &Ledger, tp: TopicPartition, state: &PartitionImage) -> bool {
         if state.replicas.iter().any(|id| !ledger.metadata.image.is_online(state, *id)) {
+            return true;
+        }
+        let has_records =
+            |id: &BrokerId| ledger.nodes.replica(*id, tp).is_some_and(|it| it.log_end_offset > Offset::ZERO);
+        if !state.replicas.iter().any(|id| state.had_all_committed(*id) || has_records(id)) {
+            runtime::mark!("the operator returns to a partition that has only placeholders");
             return true;
         }
         // The controller must elect an only replica, or a member of the ISR or the ELR, as soon as it returns.

@@ -60,7 +60,7 @@ const TABLE: &[(&str, FileKind)] = &[
     ("voters", Quorum),
     (".lock", MARKER),
     ("compacted", MARKER),
-    ("placeholder", MARKER),
+    ("placeholder", Spared("a corrupt line is read as that of an earlier version, which unit tests cover")),
     ("*truncated", MARKER),
     ("unrecovered", MARKER),
     ("*.compaction", MARKER),

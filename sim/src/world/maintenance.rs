@@ -3,6 +3,7 @@
 
 use super::{SimCluster, SkipReason, disks::log_disk};
 use crate::event::{ClusterEvent, DiskChange};
+use metadata::config::Properties;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use runtime::{observe, simulation::disk};
 
@@ -74,8 +75,10 @@ impl SimCluster {
         }
         let number = pick as usize % self.log_directories(id);
         let partitions = self.partitions_on(id, number);
-        // A partition whose only directory is not configured starts again empty.
-        if !self.may_crash(id, false) || (absence == Absence::LeftOut && !self.may_lose(id, &partitions)) {
+        // With Kafka's elections, a partition whose only directory is not configured starts again empty.
+        let waits_for_directory = self.ledger().setup.node_properties.values().all(Properties::has_unclean_recovery);
+        let may_start_empty = absence == Absence::LeftOut && !waits_for_directory;
+        if !self.may_crash(id, false) || (may_start_empty && !self.may_lose(id, &partitions)) {
             return Err(SkipReason::OverBudget);
         }
         self.disks.absent.insert(id, (self.hosts[&id].log_disks[number].root(), absence));

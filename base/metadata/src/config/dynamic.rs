@@ -19,6 +19,7 @@ const OTHER_DYNAMIC_KEYS: &[&str] = &[
     "follower.replication.throttled.rate",
     "gregor.producer.ids.max",
     "gregor.remote.log.copy.disable",
+    "gregor.remote.log.write.without.store.enable",
     "gregor.remote.storage.id",
     "group.consumer.assignment.interval.ms",
     "group.consumer.assignor.offload.enable",

@@ -7,6 +7,13 @@ use std::ops::Range;
 
 const TAG: i32 = 20_001;
 const RESTORE_TAG: i32 = 20_002;
+/// The tag of an empty field in one partition of the response to a follower's Fetch.
+pub(crate) const AWAITS_STORE_TAG: i32 = 20_003;
+
+/// Returns whether the leader has yet to compare its log with the object store, after all replicas were down.
+pub fn leader_awaits_store(partition: &crate::messages::fetch_response::PartitionData) -> bool {
+    partition.unknown_tagged_fields.contains_key(&AWAITS_STORE_TAG)
+}
 
 /// What the leader of a tiered partition knows of the two tiers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

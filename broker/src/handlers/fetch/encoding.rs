@@ -32,6 +32,7 @@ pub(super) fn partition(
         compaction: fetched.compaction,
         offloaded_start: fetched.offloaded_start,
         sync_request: fetched.sync_request,
+        awaits_store: fetched.awaits_store,
         records: fetched.records.into_iter().map(|records| records.slice).collect(),
     }
 }

@@ -84,6 +84,8 @@ pub struct LogReadResult {
     pub offloaded_start: Option<LogStart>,
     /// The log end offset, if the follower is to sync its log.
     pub sync_request: Option<Offset>,
+    /// For a follower, whether the leader has yet to compare its log with the object store.
+    pub awaits_store: bool,
     /// The exclusive upper bound of the read. A delayed fetch waits for it to change.
     pub max_offset: Offset,
     /// Set if locating the records missed the page cache. The caller should [`Partition::prefetch`] this many bytes and
@@ -213,6 +215,7 @@ impl Replica {
             log_start_offset: self.log_start_for(reader),
             offloaded_start: follower.and_then(|_| self.state.offloaded_start()),
             sync_request: asks_for_sync.then_some(self.state.log_end_offset()),
+            awaits_store: follower.is_some() && self.awaits_store(),
             max_offset,
             uncached_bytes: found.uncached_bytes,
             remote_wait: found.remote_wait,
@@ -435,6 +438,7 @@ impl Partition {
             compaction: None,
             offloaded_start: None,
             sync_request: None,
+            awaits_store: false,
             high_watermark,
             last_stable_offset,
             log_start_offset,

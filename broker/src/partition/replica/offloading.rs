@@ -155,7 +155,11 @@ impl Offloader {
             self.claim = None;
         }
         if self.claim.is_none() {
-            self.claim_manifest(&placement).await?;
+            let claimed = self.claim_manifest(&placement).await;
+            if let Err(OffloadError::Remote(_)) = &claimed {
+                self.lock()?.on_store_unreadable();
+            }
+            claimed?;
         }
         // A DeleteRecords request may be waiting.
         self.commit(&placement, &[]).await?;

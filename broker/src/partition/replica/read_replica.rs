@@ -51,6 +51,7 @@ impl Replica {
             compaction: None,
             offloaded_start: None,
             sync_request: None,
+            awaits_store: false,
             high_watermark: self.state.high_watermark(),
             last_stable_offset: self.fetchable_stable_offset(),
             log_start_offset: self.reported_log_start(),

@@ -31,6 +31,8 @@ pub struct LeaderData<'a> {
     pub compaction: CompactionState,
     /// The leader's log end offset, if it asks this follower to sync.
     pub sync_request: Option<Offset>,
+    /// Whether the leader has yet to compare its log with the object store.
+    pub awaits_store: bool,
 }
 
 /// The result of applying a fetch response on a follower.
@@ -158,6 +160,7 @@ impl Replica {
             sometimes!(true, "follower discarded a stale fetch response");
             return Ok(ReplicationResult::default());
         }
+        self.inherit_trust(data.awaits_store);
         let records = appendable(data, position)?;
         self.check_not_frozen()?;
         let continued = self.continue_from(data.compaction);

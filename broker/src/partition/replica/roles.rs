@@ -10,6 +10,7 @@ use crate::partition::changes::Job;
 use crate::partition::config::ReplicaConfig;
 use crate::partition::context::QueuedIsrProposal;
 use crate::partition::isr::{IsrProposal, IsrResponse};
+use crate::partition::placeholder;
 use crate::partition::state::{ReplicaEffects, RoleTransition};
 use crate::partition::update::PartitionUpdate;
 use collections::SortedSet;
@@ -90,9 +91,7 @@ impl Replica {
             observe::emit(|| ReplicaEvent::OutOfService { partition: self.id, is_leader: true, reason });
             return UpdateResult::BehindLog;
         }
-        if update.leader.is_some() {
-            self.remove_placeholder_marker();
-        }
+        self.update_placeholder(update);
         let isr = self.state.isr();
         let was_elected = self.state.is_elected();
         let transition = self.state.on_metadata(update, monotonic_now());
@@ -126,19 +125,22 @@ impl Replica {
         }
     }
 
-    /// Makes a placeholder an ordinary log, because the partition has a leader. The replica neither fetches nor leads
+    /// Makes a [placeholder] an ordinary log once the partition has had a leader. The replica neither fetches nor leads
     /// until that is durable. Nothing else flushes an empty log, so a power loss could bring the marker back at any later
     /// time, and unclean recovery would wait for a missing log that does not exist.
-    #[mutant("placeholder-removal-is-not-synced", self.log.is_placeholder() => false)]
-    fn remove_placeholder_marker(&mut self) {
-        let was_placeholder = self.log.is_placeholder();
+    #[mutant("placeholder-removal-is-not-synced", next != current => false)]
+    fn update_placeholder(&mut self, update: &PartitionUpdate<'_>) {
+        let current = self.log.placeholder();
+        let next = current.filter(|_| update.leader.is_none()).and_then(|marker| {
+            placeholder::while_leaderless(marker, update.leader_epoch, self.context.unclean_epoch(self.id))
+        });
         // No periodic job depends on the marker, and a failover updates every idle replica.
-        if let Err(error) = self.log.untracked().set_placeholder(false) {
+        if let Err(error) = self.log.untracked().set_placeholder(next) {
             self.fail(&error);
             return;
         }
 
-        if was_placeholder {
+        if next != current {
             let durable = self.log.flush();
             drop(self.spawn_sync(durable));
         }
@@ -234,6 +236,7 @@ impl Replica {
         );
         self.log.set_config(config.log);
         self.state.set_min_insync_replicas(config.min_insync_replicas);
+        self.retry_store();
     }
 
     /// Fails all delayed produces when the leadership ends, even if their batches are in the log (Redpanda #3003).

@@ -89,6 +89,7 @@ impl Replica {
             self.set_log_start(self.state.log_start().with_tiering(generation, self.state.local_start_offset()));
         } else {
             self.give_up_offloaded_records();
+            self.trust_log();
         }
     }
 
@@ -109,9 +110,13 @@ impl Replica {
         let end = self.state.log_end_offset();
         let is_unclean = partition.leader_recovery_state == LeaderRecoveryState::Recovering
             && self.log.epoch_for(end.plus(-1)) < partition.unclean_epoch;
-        let is_restored = end == Offset::ZERO
-            && RestoreSource::of(&image, &self.topic).is_some_and(|source| source.has(self.id.partition));
+        let is_restored = self.is_restored_and_empty(RestoreSource::of(&image, &self.topic));
         is_unclean || is_restored
+    }
+
+    /// Returns whether the partition was restored from the `source` of its topic, and has yet to continue after it.
+    pub(super) fn is_restored_and_empty(&self, source: Option<RestoreSource>) -> bool {
+        self.state.log_end_offset() == Offset::ZERO && source.is_some_and(|source| source.has(self.id.partition))
     }
 
     /// Starts or ends the session after a change of the role or the configuration.
@@ -148,6 +153,7 @@ impl Replica {
             partition: self.id,
             log_start_offset: self.tiered_start(),
             tier: self.tier().cloned(),
+            awaits_store: self.may_be_restored,
         });
     }
 

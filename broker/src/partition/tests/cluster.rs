@@ -337,6 +337,7 @@ impl TestCluster {
                     log_start_offset: fetched.log_start_offset,
                     compaction: Default::default(),
                     sync_request: None,
+                    awaits_store: false,
                 };
                 let appended = node.partition.locked().append_as_follower(&requested, &data);
                 // The log rejects appends until a truncation is durable. The next fetch returns the same records.

@@ -137,6 +137,7 @@ fn watch_of_follower_ends_when_position_changes() {
             log_start_offset: Offset(0),
             compaction: Default::default(),
             sync_request: None,
+            awaits_store: false,
         };
         fixture.partition.locked().append_as_follower(&position, &nothing).unwrap();
         assert_eq!(changes.take(), []);

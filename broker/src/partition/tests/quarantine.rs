@@ -25,6 +25,7 @@ async fn follower() -> Fixture {
         log_start_offset: Offset(0),
         compaction: Default::default(),
         sync_request: None,
+        awaits_store: false,
     };
     assert!(follower.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
     follower.update(3, 1, 1, &[3]);
@@ -145,6 +146,7 @@ fn replica_keeps_records_predating_unclean_election_until_it_follows_new_leader(
             log_start_offset: Offset(0),
             compaction: Default::default(),
             sync_request: None,
+            awaits_store: false,
         };
         assert!(fixture.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
         assert!(!fixture.partition.locked().predates_unclean_election());

@@ -18,6 +18,7 @@ fn replicate(fixture: &Fixture, records: &[u8], high_watermark: i64) {
         log_start_offset: Offset(0),
         compaction: Default::default(),
         sync_request: None,
+        awaits_store: false,
     };
     assert!(fixture.partition.locked().append_as_follower(&position, &data).unwrap().is_current);
 }

@@ -368,6 +368,7 @@ async fn receive(partition: &Arc<Partition>, offset: i64, compaction: Compaction
         log_start_offset: Offset(0),
         compaction: Default::default(),
         sync_request: None,
+        awaits_store: false,
     };
     // The first response only makes the follower record the state.
     for _ in 0..2 {
@@ -458,6 +459,7 @@ fn partial_copy_starts_again_with_other_leader_when_it_ends_inside_transaction()
             log_start_offset: Offset(0),
             compaction,
             sync_request: None,
+            awaits_store: false,
         };
         let position = partition.locked().follower_position(LeaderEpoch(0)).unwrap();
         partition.locked().append_as_follower(&position, &data).unwrap();
@@ -506,6 +508,7 @@ fn follower_accepts_gap_wider_than_segment_only_below_high_watermark() {
                 log_start_offset: Offset(0),
                 compaction: Default::default(),
                 sync_request: None,
+                awaits_store: false,
             };
             let _ = partition.locked().append_as_follower(&position, &LeaderData { compaction: expired(9, 1), ..data });
             assert_eq!(partition.status().log_end_offset, end);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::replica_manager::moving::PREFERENCES_MAX;
+use storage::placeholder::{LogAbsence, Placeholder};
 
 #[test]
 fn concurrently_created_logs_are_spread_evenly_over_directories() {
@@ -87,9 +88,9 @@ fn only_one_replica_starts_empty_when_all_directories_are_missing() {
         broker.start().await;
         broker.register();
         let placeholder = broker.partitions().get(tp(2)).unwrap();
-        assert!(placeholder.locked().log().is_placeholder());
+        assert_eq!(placeholder.locked().log().placeholder(), Some(marker(1, LogAbsence::MissingDirectory)));
         broker.publish(&[leader_change(2, Some(2), &[2])]);
-        assert!(!placeholder.locked().log().is_placeholder());
+        assert_eq!(placeholder.locked().log().placeholder(), None);
     });
 }
 
@@ -103,8 +104,96 @@ fn removed_log_is_placeholder_only_when_replica_is_in_last_known_elr() {
         for (topic, member) in [(1, LOCAL), (2, BrokerId(2))] {
             broker.publish(&leaderless_topic(topic, member, [DirectoryId::ZERO; 2]));
             time::sleep(Duration::from_secs(1)).await;
-            assert_eq!(broker.partitions().get(tp(topic)).unwrap().locked().log().is_placeholder(), member == LOCAL);
+            assert_eq!(placeholder_of(&broker, topic), (member == LOCAL).then_some(marker(1, LogAbsence::RemovedLog)));
         }
+    });
+}
+
+fn marker(leader_epoch: i32, absence: LogAbsence) -> Placeholder {
+    Placeholder { leader_epoch: Some(LeaderEpoch(leader_epoch)), absence }
+}
+
+fn placeholder_of(broker: &Fixture, topic: u128) -> Option<Placeholder> {
+    broker.partitions().get(tp(topic)).unwrap().locked().log().placeholder()
+}
+
+/// Returns a broker that has stopped with a placeholder for a missing log directory.
+async fn stopped_with_placeholder() -> Fixture {
+    let mut broker = Fixture::registered().await;
+    broker.publish(&[other_broker()]);
+    let missing = [901, 902].map(|id| DirectoryId(uuid::Uuid::from_u128(id)));
+    broker.publish(&leaderless_topic(1, BrokerId(2), missing));
+    time::sleep(Duration::from_secs(1)).await;
+    broker.partitions().shutdown(None).await;
+    broker
+}
+
+#[test]
+fn placeholder_ends_when_unclean_election_has_passed_during_downtime() {
+    run(|| async {
+        let mut broker = stopped_with_placeholder().await;
+        broker.start().await;
+        broker.publish(&[leader_change(1, Some(2), &[2]), leader_change(1, None, &[])]);
+        broker.register();
+        assert_eq!(placeholder_of(&broker, 1), None);
+    });
+}
+
+#[test]
+fn empty_marker_of_earlier_version_gets_current_leader_epoch() {
+    run(|| async {
+        let mut broker = stopped_with_placeholder().await;
+        let disk = Disk::simulated(broker.disk.clone());
+        disk.write_atomically("t1-0/placeholder", b"").await.unwrap();
+        broker.start().await;
+        broker.publish(&[leader_change(1, Some(2), &[2]), leader_change(1, None, &[])]);
+        broker.register();
+        assert_eq!(placeholder_of(&broker, 1), Some(marker(3, LogAbsence::MissingDirectory)));
+
+        time::sleep(Duration::from_secs(1)).await;
+        broker.disk.power_loss();
+        assert_eq!(
+            &Disk::simulated(broker.disk.clone()).read("t1-0/placeholder").unwrap()[..],
+            b"3 missing-directory\n"
+        );
+    });
+}
+
+#[test]
+fn placeholder_cannot_be_moved() {
+    run(|| async {
+        let mut broker = stopped_with_placeholder().await;
+        broker.other_disks = vec![simulated::SimDisk::new(2)];
+        broker.start().await;
+        broker.register();
+        let placeholder = broker.partitions().get(tp(1)).unwrap();
+        assert_eq!(
+            broker.partitions().move_replica(placeholder, 1),
+            Err(protocol::error_code::ErrorCode::KafkaStorageError)
+        );
+    });
+}
+
+#[test]
+fn removed_log_is_reported_at_each_start_until_it_is_created_again() {
+    run(|| async {
+        let mut broker = Fixture::registered().await;
+        broker.create_topic(1, 1);
+        append(&broker.await_leader(1).await);
+        broker.partitions().shutdown(None).await;
+        directory::remove(&Disk::simulated(broker.disk.clone()), "orders-0").unwrap();
+        for _ in 0..2 {
+            broker.start().await;
+            assert_eq!(broker.removed_logs, [tp(1)]);
+            broker.partitions().shutdown(None).await;
+        }
+
+        broker.start().await;
+        broker.register();
+        broker.await_leader(1).await;
+        broker.partitions().shutdown(None).await;
+        broker.start().await;
+        assert_eq!(broker.removed_logs, []);
     });
 }
 

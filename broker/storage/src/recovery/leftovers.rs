@@ -10,6 +10,7 @@ use crate::{
     cleaner::SWAP_SUFFIX,
     error::LogError,
     markers::Marker,
+    placeholder::Placeholder,
     segment::{HeaderIterator, INDEX_SUFFIXES, file_order, stem},
     transaction_index::{TXN_CHECKSUM, TXN_INDEX},
 };
@@ -72,6 +73,9 @@ impl LogLoader {
         self.transaction_indexes.clear();
         self.markers = entries.iter().filter_map(|entry| Marker::parse(&entry.name)).collect();
         self.gaps |= self.has(Marker::Compacted);
+        if self.has(Marker::Placeholder) {
+            self.placeholder = Some(Placeholder::read(&self.disk, &self.directory)?);
+        }
         for entry in entries.into_iter().filter(|entry| !entry.is_directory) {
             let path = format!("{}/{}", self.directory, entry.name);
             let (name, suffix) = entry.name.rsplit_once('.').unwrap_or((&entry.name, ""));

@@ -42,9 +42,11 @@ impl ChangeBuilder<'_> {
             return ElectionResult::Clean(leader);
         }
 
-        // A partition with a single replica has no other candidate to wait for.
+        // A single replica has no other candidate to wait for, unless it has left the LastKnownELR: its log may then be a
+        // placeholder, which only its report shows.
         if let ([], [], [only]) = (&*self.isr, elr, &*self.state.replicas)
             && self.replicas.contains(only)
+            && (self.state.had_all_committed(*only) || !self.config.compares_logs)
             && (self.acceptable)(*only)
         {
             return ElectionResult::Unclean(*only);

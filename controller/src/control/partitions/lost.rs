@@ -48,11 +48,11 @@ pub(in crate::control) fn mark_replica_lost(
     Ok(())
 }
 
-/// Handles a replica that was recreated empty because its directory is offline: removes it from the ELR and the last
-/// known ELR. As in Kafka, the empty log is then elected if the partition has no other replica.
+/// Handles a replica that is recreated empty because its log is missing: removes it from the ELR and the LastKnownELR.
+/// Kafka would then elect the empty log if the partition has no other replica.
 pub(in crate::control) fn reset_replica(draft: &mut MetadataDraft<'_>, tp: TopicPartition, broker_id: BrokerId) {
     let image = draft.image().clone();
-    let state = image.partition(tp).expect("the replica's directory was just recorded");
+    let state = image.partition(tp).expect("the caller has looked up the partition");
     let mut next = state.clone();
     next.elr.retain(|replica| *replica != broker_id);
     next.last_known_elr.retain(|replica| *replica != broker_id);
@@ -72,6 +72,25 @@ pub(in crate::control) fn remove_offline_from_elr(draft: &mut MetadataDraft<'_>,
         let mut change = ChangeBuilder::new(&image, state, draft.election_config(&topic.name), &acceptable);
         change.unclean = Some(broker_id);
         push_change(draft, tp, state, &change.build());
+    }
+}
+
+/// Keeps a restarted broker from leading the partitions of which it has the only replica, and has `removed` that log. The
+/// controller would otherwise elect it as soon as it is unfenced, without its report.
+pub(in crate::control) fn reset_only_replicas(
+    draft: &mut MetadataDraft<'_>,
+    broker_id: BrokerId,
+    removed: impl Iterator<Item = TopicPartition>,
+) {
+    if !draft.properties().has_unclean_recovery() {
+        return;
+    }
+    // A replica that is still in the ELR has proved by its clean shutdown that the log was empty.
+    let is_only_copy = |state: &PartitionImage| state.replicas == [broker_id] && state.last_known_elr == [broker_id];
+    for tp in removed {
+        if draft.image().partition(tp).is_some_and(is_only_copy) {
+            reset_replica(draft, tp, broker_id);
+        }
     }
 }
 

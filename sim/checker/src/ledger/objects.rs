@@ -46,6 +46,8 @@ impl PartitionFolder {
 #[derive(Default)]
 pub struct StoredObjects {
     folders: SortedMap<TopicPartition, PartitionFolder>,
+    /// The partitions that have been without a leader. Only their leaders may wait for the store before a write.
+    once_leaderless: SortedSet<TopicPartition>,
     faults: SortedSet<u32>,
     healed_at: Option<SimTime>,
 }
@@ -112,6 +114,15 @@ impl StoredObjects {
     /// Returns the time from which no broker notices a fault of the store, or [`SimTime::NEVER`].
     pub fn healthy_since(&self) -> SimTime {
         if self.faults.is_empty() { self.healed_at.map_or(SimTime::START, |at| at + AFTERMATH) } else { SimTime::NEVER }
+    }
+
+    /// Returns whether a partition has ever been without a leader, as it is when all its replicas are down.
+    pub fn was_leaderless(&self, tp: TopicPartition) -> bool {
+        self.once_leaderless.contains(&tp)
+    }
+
+    pub(super) fn leader_lost(&mut self, tp: TopicPartition) {
+        self.once_leaderless.insert(tp);
     }
 
     /// Forgets the objects of a partition's earlier generations.

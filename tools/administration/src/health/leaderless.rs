@@ -19,6 +19,15 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
             comma_list(eligible)
         ));
     }
+    let options = ["--partition", &index.to_string(), "--unclean"];
+    let elect = format!("run `{}`", shell::command("topic elect", topic, &options, &[]));
+    let last_known = partition.last_known_eligible_leader_replicas.as_deref();
+    if let ([only], [], Some([])) = (&partition.replicas[..], &offline[..], last_known) {
+        return Some(format!(
+            "{prefix}: broker {only} has the only replica, and cannot find its log. Restart the broker with that disk \
+             and the directory {topic}-{index}, or to give the records up and start empty, {elect}"
+        ));
+    }
     if offline.len() == partition.replicas.len() {
         return Some(format!(
             "{prefix} and no replica to elect: start brokers {} with all their log directories. If a broker is gone \
@@ -26,9 +35,7 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
             comma_list(offline)
         ));
     }
-    let options = ["--partition", &index.to_string(), "--unclean"];
-    let elect = format!("run `{}`", shell::command("topic elect", topic, &options, &[]));
-    let mut awaited = partition.last_known_eligible_leader_replicas.clone().unwrap_or_default();
+    let mut awaited = last_known.unwrap_or_default().to_vec();
     awaited.retain(|replica| offline.contains(replica));
     if awaited.is_empty() {
         // The LastKnownELR is empty or has lost records, or else the election is a matter of seconds.
@@ -72,6 +79,15 @@ mod tests {
         let mut in_maintenance = partition(None, &[], &[1, 3]);
         in_maintenance.last_known_eligible_leader_replicas = Some(broker(&[2, 3]));
         assert!(advise("orders", &in_maintenance).unwrap().contains("the offline replicas on brokers 3. Start"));
+        let mut without_log = partition(None, &[], &[]);
+        without_log.replicas = broker(&[3]);
+        without_log.last_known_eligible_leader_replicas = Some(Vec::new());
+        insta::assert_snapshot!(
+            advise("orders", &without_log).unwrap(),
+            @"orders-2 has no leader: broker 3 has the only replica, and cannot find its log. Restart the broker with \
+                 that disk and the directory orders-2, or to give the records up and start empty, run \
+                 `gregor topic elect orders --partition 2 --unclean`"
+        );
         insta::assert_snapshot!(
             advice(None, &[2], &[2]).unwrap(),
             @"orders-2 has no leader: waiting for an eligible leader replica: start one of these brokers: 2"

@@ -65,8 +65,8 @@ pub(super) const ALL: &[Difference] = &[
     // `PartitionChangeBuilder.electAnyLeader`.
     Difference {
         subject: "an unclean election",
-        gregor: "compares the logs, and elects the most complete replica",
-        kafka: "elects the last known leader, or the first replica that is available",
+        gregor: "compares the logs, elects the most complete replica, and waits for a missing disk",
+        kafka: "elects the last known leader, or the first replica that is available, even with an empty log",
         treatment: Sets(&[("gregor.unclean.recovery.enable", "false")]),
     },
     // KAFKA-8733. No run lasts a year.
@@ -131,6 +131,13 @@ pub(super) const ALL: &[Difference] = &[
         gregor: "has one setting for the cluster",
         kafka: "has one for each topic",
         treatment: Keeps("gregor.remote.log.copy.disable"),
+    },
+    // KAFKA-15241.
+    Difference {
+        subject: "a tiered partition whose replicas were all down",
+        gregor: "accepts writes once it has read the object store",
+        kafka: "accepts writes at once",
+        treatment: Keeps("gregor.remote.log.write.without.store.enable"),
     },
     // `RemoteStorageManager`.
     Difference {

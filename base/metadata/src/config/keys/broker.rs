@@ -145,6 +145,10 @@ keys! { KEYS in BrokerScope
         Int, Some("30000"), AtLeast(1),
         "The time after which a request to the object store fails. A large request gets one more second for each 256 \
          KiB.";
+    public honoured "gregor.remote.log.write.without.store.enable" as GREGOR_REMOTE_LOG_WRITE_WITHOUT_STORE_ENABLE: bool,
+        Boolean, Some("false"), Any,
+        "Whether a tiered partition whose replicas were all down accepts writes while the object store cannot be read. \
+         If its log is older than the store, the new records get offsets that are in use.";
     internal honoured "gregor.remote.storage.id" as GREGOR_REMOTE_STORAGE_ID: Option<String>,
         Text, None, Any,
         "The id of the cluster's object store. A broker sets it, and `gregor cluster take-store` changes it.";

@@ -24,6 +24,8 @@ impl OffloadError {
 
 impl Offloader {
     pub(super) async fn claim_manifest(&mut self, placement: &Placement) -> Result<(), OffloadError> {
+        // The manifest of a wrong URL, or of a directory that is not mounted, says nothing about the log.
+        let is_right_store = ownership::has_found_store(&self.remote, &self.partition.context.image);
         let (stored, version) = self.remote.read_manifest(&placement.folder).await?.unzip();
         if let Some(stored) = stored.as_ref().filter(|stored| stored.topic.id == placement.topic.id) {
             self.lock()?.take_back_retention(stored);
@@ -44,6 +46,10 @@ impl Offloader {
         }
         let decision = claimant.decide(&manifest);
         self.lock()?.on_claim_decided(&claimant, &manifest, &decision);
+        let is_log_current = !matches!(decision, ClaimDecision::Restart(_)) && self.lock()?.divergence().is_none();
+        if is_right_store && is_log_current {
+            self.lock()?.on_store_compared();
+        }
         manifest.topic = placement.topic.clone();
         manifest.leader_epoch = claimant.leader_epoch;
         manifest.counter += 1;
@@ -72,6 +78,9 @@ impl Offloader {
             claimant.may_lack_records && claimant.local.offsets.start > manifest.log_start_offset,
             "an unclean leader's first records are only in the remote tier"
         );
+        if claimed.is_ok() {
+            self.lock()?.on_store_compared();
+        }
         self.lock()?.release_election();
 
         let version = claimed?;

@@ -1,6 +1,7 @@
 //! A tiered partition of a cluster that was restored from a backup, so that the object store is ahead of the logs.
 //!
-//! 1. The leader starts without waiting for the store, and may accept records at offsets that the store has.
+//! 1. If all replicas were down, the leader [waits for the store](crate::partition::replica::store_wait). An operator can
+//!    end that wait, and the leader may then accept records at offsets that the store has.
 //! 2. It reads the manifest, and finds a later leader epoch there, or records that its log lacks. Leader epochs may have
 //!    been used twice, so it compares batches. From now on it refuses writes if it lacks records.
 //! 3. An operator runs `gregor cluster take-store`. The leader asks the controller for a leader epoch above both its own
@@ -102,7 +103,7 @@ impl Replica {
         }
     }
 
-    fn divergence(&self) -> Option<Offset> {
+    pub(super) fn divergence(&self) -> Option<Offset> {
         self.conflict()?.divergence
     }
 
@@ -176,9 +177,12 @@ impl Replica {
         (is_needed && is_allowed).then(|| in_manifest.max(LeaderEpoch(own.0.saturating_add(1))))
     }
 
-    /// Returns whether an append would use offsets of a restored cluster's store, or extend a log that the store will replace.
+    /// Returns whether an append could use offsets of a restored cluster's store, or extend a log that the store will replace.
     /// Until the take-over, a new leader assumes so until it has compared its log with the manifest.
     pub(in crate::partition::replica) fn is_behind_store(&self) -> bool {
+        if self.awaits_store() {
+            return true;
+        }
         let Some(session) = &self.remote else { return false };
         let remote = &self.context.remote;
         match &session.conflict {

@@ -24,8 +24,10 @@ pub(super) enum LogCondition {
     Unreported,
     /// It has lost nothing but unsynced records.
     Intact,
-    /// It is damaged, or was removed from its log directory and created again.
-    Incomplete,
+    /// It has lost synced records.
+    Damaged,
+    /// It is not in its log directory, which is online, and the broker has created a placeholder.
+    Removed,
     /// It is in a missing log directory or cannot be opened, and may return with all its records.
     Missing,
     /// Its broker is unregistered, or has given it up in favour of a complete replica.
@@ -70,7 +72,10 @@ pub(super) fn choose_balanced(candidates: &[Candidate<'_>], has_waited: bool) ->
     }
     // The best log is worth waiting for, if its broker has registered but is not yet active.
     let best = most_complete(&candidates)?;
-    best.is_electable.then_some(best.broker_id)
+    // Without a member, the records may be on a broker that the restored metadata does not name, or in a directory that an
+    // operator has moved. A member may also lack its log because it crashed before it created one.
+    let is_empty_stand_in = best.condition == LogCondition::Removed && !candidates.iter().any(|it| it.is_member);
+    (best.is_electable && !is_empty_stand_in).then_some(best.broker_id)
 }
 
 /// Returns whether all members have reported, and have all their synced records. Otherwise the best copy may be on any

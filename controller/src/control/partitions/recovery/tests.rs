@@ -6,8 +6,8 @@ use super::candidates::{Candidate, LogCondition, ends_before, most_complete};
 use crate::control::fixture::{Fixture, TIMEOUT, line};
 use crate::control::operations::ElectLeaders;
 use protocol::error_code::ErrorCode;
-use protocol::ids::{BrokerId, LeaderEpoch, Offset};
-use protocol::internal::LogExtent;
+use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use protocol::internal::{LogExtent, with_removed_logs};
 use protocol::messages::ElectLeadersRequest;
 
 /// Crashes and re-registers three brokers in turn, then unfences those in `unfenced`. All are in the LastKnownELR,
@@ -128,7 +128,7 @@ fn log_from_before_unclean_election_loses_against_member_with_later_records() {
 
     let emptied = log(None, 60, 60);
     let complete = log(Some(4), 60, 100);
-    let damaged = Candidate { condition: LogCondition::Incomplete, ..candidate(&emptied, true) };
+    let damaged = Candidate { condition: LogCondition::Damaged, ..candidate(&emptied, true) };
     assert!(!most_complete(&[damaged, candidate(&complete, false)]).unwrap().is_member);
 }
 
@@ -204,6 +204,48 @@ fn recovery_waits_for_replica_without_usable_log() {
     let mut fixture = crashed(&[], &[1, 2, 3]);
     assert_eq!(leaders_after(&mut fixture, &[(1, (-1, -1)), (2, (0, 10)), (3, (0, 20))]), [None; 3]);
     assert_eq!(leaders_after(&mut fixture, &[(1, (0, 30))]), [Some(1)]);
+}
+
+#[test]
+fn recovery_does_not_wait_for_removed_log_of_replica_that_is_no_member() {
+    let mut fixture = crashed_without_broker_1(&[1, 2, 3]);
+    let (tp, _) = fixture.image.partitions().next().unwrap();
+    fixture.report_removed_log(1, tp);
+    assert_eq!(leaders_after(&mut fixture, &[(2, (0, 20)), (3, (0, 10))]), [None, Some(2)]);
+}
+
+/// Crashes the only replica of a partition, and starts it without the log.
+fn only_replica_without_log() -> (Fixture, TopicPartition) {
+    let mut fixture = Fixture::with_brokers(&[], 1);
+    fixture.topic("orders", &[&[1]], &[]);
+    let (tp, _) = fixture.image.partitions().next().unwrap();
+    fixture.fence(1);
+    fixture.wait(TIMEOUT);
+    fixture.decide(with_removed_logs(fixture.registration(1, 2, None), &[tp]));
+    fixture.send_heartbeat(1);
+    fixture.report_removed_log(1, tp);
+    assert_eq!(leader(&fixture), None);
+    (fixture, tp)
+}
+
+#[test]
+fn only_replica_without_log_leads_when_log_returns() {
+    let (mut fixture, _) = only_replica_without_log();
+    fixture.restart(1, 3, None);
+    fixture.send_heartbeat(1);
+    assert_eq!(leader(&fixture), None);
+    assert_eq!(leaders_after(&mut fixture, &[(1, (0, 20))]), [Some(1)]);
+}
+
+#[test]
+fn only_replica_without_log_leads_when_operator_forces_election() {
+    let (mut fixture, tp) = only_replica_without_log();
+    fixture.now = fixture.now.plus(60_000);
+    fixture.report_removed_log(1, tp);
+    assert_eq!(leader(&fixture), None);
+    let request = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+    fixture.decide(ElectLeaders { request, version: 2 });
+    assert_eq!(leader(&fixture), Some(1));
 }
 
 #[test]

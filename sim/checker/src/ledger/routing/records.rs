@@ -94,6 +94,7 @@ impl Ledger {
             Record::PartitionChange { topic_id, partition, leader: Some(None), .. } => {
                 let tp = TopicPartition { topic_id: *topic_id, partition: *partition };
                 self.guarantees.leader_lost(tp, self.now);
+                self.objects.leader_lost(tp);
             }
             // The controller no longer waits for this broker, which may have the only copy of a record.
             Record::UnregisterBroker { broker_id, .. } if self.setup.budget == Budget::Beyond => {

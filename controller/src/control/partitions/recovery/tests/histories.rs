@@ -279,7 +279,7 @@ impl Explorer {
                 let condition = match (is_running, state.replicas[at].has_lost_log) {
                     (false, _) => LogCondition::Unreported,
                     (true, false) => LogCondition::Intact,
-                    (true, true) => LogCondition::Incomplete,
+                    (true, true) => LogCondition::Damaged,
                 };
                 let is_member = state.replicas[at].is_member();
                 let log = is_running.then_some(&extents[at]);

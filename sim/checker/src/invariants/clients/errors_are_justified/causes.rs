@@ -12,6 +12,7 @@ use metadata::config::broker_keys;
 use metadata::image::Image;
 use protocol::{
     api::{self, ApiKey},
+    error_code::ErrorCode,
     ids::{BrokerId, MetadataOffset, Offset, Sequence, TopicPartition},
     share::SharePartitionKey,
     topic_name::SHARE_STATE_TOPIC,
@@ -64,7 +65,7 @@ impl<'a> ErrorResponse<'a> {
         Self { ledger, exchange, entry, acknowledged, from: exchange.sent_at.saturating_sub(SECOND) }
     }
 
-    /// Neither a produce request nor a fetch of records that every replica has may fail with the store.
+    /// A fetch of records that every replica has must not fail with the store, nor must a write after an ordinary failover.
     fn may_need_object_store(&self) -> bool {
         let Self { ledger, exchange, .. } = *self;
         let Some(tp) = self.entry.partition_in(&ledger.metadata.image).filter(|tp| ledger.is_tiered(*tp)) else {
@@ -74,6 +75,9 @@ impl<'a> ErrorResponse<'a> {
             // An incremental fetch need not repeat its offset.
             let asked = exchange.request_for(&self.entry);
             return asked.is_none_or(|asked| asked.number("fetch_offset") < ledger.committed.deleted_below(tp).0);
+        }
+        if exchange.is(&[api::PRODUCE, api::WRITE_TXN_MARKERS]) {
+            return self.entry.error() == ErrorCode::KafkaStorageError && ledger.objects.was_leaderless(tp);
         }
         exchange.is(&[api::LIST_OFFSETS, api::OFFSET_FOR_LEADER_EPOCH, api::DELETE_RECORDS, api::SHARE_FETCH])
     }

@@ -228,7 +228,9 @@ impl Transition<'_> {
         let mut ranking: Vec<BrokerId> = Vec::new();
 
         let is_permitted = strategy != RecoveryStrategy::None || self.election == Election::Unclean;
-        if is_elr_empty && state.replicas.len() == 1 {
+        // Unlike in Kafka, an only replica that has lost its log is not elected without its report.
+        let is_only_copy = state.replicas.len() == 1 && (state.had_all_committed(state.replicas[0]) || !compares_logs);
+        if is_elr_empty && is_only_copy {
             ranking.extend(&state.replicas);
         } else if is_elr_empty && !compares_logs && is_permitted {
             ranking.extend(&state.last_known_elr);
