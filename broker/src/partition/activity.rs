@@ -179,7 +179,7 @@ impl LogActivity {
         self.is_flushing
     }
 
-    /// Returns whether a truncation, or the removal of a placeholder's marker, is not durable yet.
+    /// Returns whether a truncation is not durable yet.
     pub fn is_syncing(&self) -> bool {
         self.pending_syncs > 0
     }

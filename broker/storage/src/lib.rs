@@ -37,7 +37,7 @@
 //! | `meta.properties` | The configuration and the metadata | No start, or the disk counts as new |
 //! | `.kafka_cleanshutdown` | The broker epoch in the metadata, the ends of the logs | The replicas leave the ISR |
 //!
-//! Marker files are empty. The other entries of `.timeindex` affect only lookups by
+//! A marker file counts by its name, and a corrupt line in `placeholder` makes it last longer. The other entries of `.timeindex` affect only lookups by
 //! timestamp.
 //!
 //! **Limitations.** These go undetected:

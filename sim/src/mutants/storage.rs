@@ -29,15 +29,8 @@ pub const ALL: &[Mutant] = &[
         name: "only-replica-restarts-empty",
         source: "KIP-858",
         about: "a partition with one replica starts again at offset 0 while its log directory is missing",
-        expected: &["leader_is_complete", "isr_covers_high_watermark", "acked_records_are_durable"],
+        expected: &["missing_disks_are_awaited"],
         seeds_max: 5_000,
-    },
-    Mutant {
-        name: "placeholder-removal-is-not-synced",
-        source: "KIP-966, unclean recovery",
-        about: "a power loss makes an empty log a placeholder again, so unclean recovery waits for an operator",
-        expected: &["settles"],
-        seeds_max: 2000,
     },
     Mutant {
         name: "append-after-failure",

@@ -125,24 +125,15 @@ impl Replica {
         }
     }
 
-    /// Makes a [placeholder] an ordinary log once the partition has had a leader. The replica neither fetches nor leads
-    /// until that is durable. Nothing else flushes an empty log, so a power loss could bring the marker back at any later
-    /// time, and unclean recovery would wait for a missing log that does not exist.
-    #[mutant("placeholder-removal-is-not-synced", next != current => false)]
+    /// Makes a [placeholder] an ordinary log once the partition has had a leader. That needs no sync: a marker that a
+    /// power loss brings back is like one whose broker has missed the leader.
     fn update_placeholder(&mut self, update: &PartitionUpdate<'_>) {
-        let current = self.log.placeholder();
-        let next = current.filter(|_| update.leader.is_none()).and_then(|marker| {
+        let next = self.log.placeholder().filter(|_| update.leader.is_none()).and_then(|marker| {
             placeholder::while_leaderless(marker, update.leader_epoch, self.context.unclean_epoch(self.id))
         });
         // No periodic job depends on the marker, and a failover updates every idle replica.
         if let Err(error) = self.log.untracked().set_placeholder(next) {
             self.fail(&error);
-            return;
-        }
-
-        if next != current {
-            let durable = self.log.flush();
-            drop(self.spawn_sync(durable));
         }
     }
 

@@ -150,7 +150,7 @@ fn empty_marker_of_earlier_version_gets_current_leader_epoch() {
         broker.register();
         assert_eq!(placeholder_of(&broker, 1), Some(marker(3, LogAbsence::MissingDirectory)));
 
-        time::sleep(Duration::from_secs(1)).await;
+        broker.partitions().shutdown(None).await;
         broker.disk.power_loss();
         assert_eq!(
             &Disk::simulated(broker.disk.clone()).read("t1-0/placeholder").unwrap()[..],

@@ -147,7 +147,7 @@ fn recovery_is_unclean_only_when_member_was_not_compared() {
 }
 
 #[test]
-fn election_of_only_replica_is_unclean_when_its_disk_was_replaced() {
+fn only_replica_is_not_elected_when_its_disk_was_replaced() {
     let mut fixture = Fixture::with_brokers(&[], 1);
     fixture.topic("orders", &[&[1]], &[]);
     fixture.restart(1, 2, None);
@@ -167,7 +167,8 @@ fn election_of_only_replica_is_unclean_when_its_disk_was_replaced() {
         .with_broker_epoch(fixture.epoch(1))
         .with_directories(vec![DirectoryData::default().with_id(new_disk).with_topics(vec![topic])]);
     fixture.decide(request);
-    assert_eq!(reported(&fixture), [(PartitionChangeKind::UncleanElection, ChangeCause::LogLost(ONE))]);
+    let (_, state) = fixture.image.partitions().next().unwrap();
+    assert_eq!((state.leader, &state.last_known_elr[..]), (None, &[][..]));
 }
 
 #[test]

@@ -515,6 +515,11 @@ pub fn elected(leader: i32, leader_recovery_state: Option<LeaderRecoveryState>) 
     change(&[leader], Some(Some(BrokerId(leader))), leader_recovery_state)
 }
 
+/// Returns a record that leaves `orders-0` without a leader and an ISR.
+pub fn leaderless() -> Record {
+    change(&[], Some(None), None)
+}
+
 fn change(
     in_sync: &[i32],
     leader: Option<Option<BrokerId>>,

@@ -20,6 +20,7 @@ mod leader_has_directory;
 mod leader_is_complete;
 mod maximal_isr_is_superset;
 mod metadata_prefixes_agree;
+mod missing_disks_are_awaited;
 mod no_truncation_of_committed;
 mod one_broker_epoch;
 mod one_leader_per_epoch;
@@ -50,6 +51,7 @@ pub(super) const ALL: &[Invariant] = &[
     only_dead_brokers_unregister::INVARIANT,
     leader_has_directory::INVARIANT,
     committed_copies_survive::INVARIANT,
+    missing_disks_are_awaited::INVARIANT,
     follower_log_is_leader_prefix::INVARIANT,
     acknowledged_is_replicated::INVARIANT,
     crashed_replica_is_ineligible::INVARIANT,

@@ -94,7 +94,8 @@ impl Guarantees {
         self.unclean_requests.remove(&tp);
     }
 
-    pub(super) fn has_unclean_request(&self, tp: TopicPartition) -> bool {
+    /// Returns whether an operator has asked for an unclean election that may still take place.
+    pub fn has_unclean_request(&self, tp: TopicPartition) -> bool {
         self.unclean_requests.contains_key(&tp)
     }
 

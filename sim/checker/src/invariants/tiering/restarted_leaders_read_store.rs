@@ -7,8 +7,8 @@ use crate::{
     event::ClusterEvent,
     invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
 };
-use broker_events::TierEvent;
-use collections::SortedSet;
+use broker_events::{ReplicaEvent, TierEvent};
+use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
 use metadata::config::effective::{ConfigLayers, broker_value};
 use protocol::ids::{BrokerId, TopicPartition};
@@ -22,12 +22,14 @@ pub const INVARIANT: Invariant = Invariant {
         EventKind::Simulator,
         EventKind::Tier,
         EventKind::Log,
-        EventKind::Controller,
+        EventKind::Replica,
     ])
 };
 
 #[derive(Default)]
 struct RestartedLeadersReadStore {
+    /// The replicas that have started while their partition had no leader.
+    restarted: SortedMap<TopicPartition, SortedSet<BrokerId>>,
     /// The tiered partitions whose store no leader has read since all their replicas were down.
     unread: SortedSet<TopicPartition>,
 }
@@ -45,15 +47,22 @@ impl Check for RestartedLeadersReadStore {
         match observed.event {
             AnyEvent::Simulator(ClusterEvent::Started { broker }) => {
                 let started = BrokerId(*broker);
-                let was_down = |id: &BrokerId| *id == started || ledger.nodes.get(*id).is_none_or(|it| !it.running);
                 for (tp, state) in ledger.metadata.image.partitions() {
-                    if state.replicas.contains(&started) && state.replicas.iter().all(was_down) && ledger.is_tiered(tp)
-                    {
-                        self.unread.insert(tp);
+                    if state.leader.is_none() && state.replicas.contains(&started) {
+                        self.restarted.entry(tp).or_default().insert(started);
                     }
                 }
             }
+            AnyEvent::Replica(ReplicaEvent::BecameLeader { partition: tp, .. }) => {
+                let restarted = self.restarted.remove(tp).unwrap_or_default();
+                let was_down = |id| restarted.contains(id) || ledger.nodes.get(*id).is_none_or(|node| !node.running);
+                let state = ledger.metadata.image.partition(*tp).filter(|_| ledger.is_tiered(*tp));
+                if state.is_some_and(|state| state.replicas.iter().all(was_down)) {
+                    self.unread.insert(*tp);
+                }
+            }
             AnyEvent::Tier(TierEvent { partition, awaits_store: false, .. }) => {
+                self.restarted.remove(partition);
                 self.unread.remove(partition);
             }
             AnyEvent::Log(LogEvent::Appended { partition: tp, origin: AppendOrigin::Leader, base_offset, .. }) => {
@@ -75,18 +84,19 @@ impl Check for RestartedLeadersReadStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixture::{Fixture, assert_violation, orders};
+    use crate::invariants::fixture::{Fixture, assert_violation, leaderless, orders};
 
-    /// Starts broker 1 again, after these brokers have stopped.
-    fn restarted(stopped: &[i32]) -> Fixture {
-        let mut fixture = Fixture::new(INVARIANT).tiered();
-        for &broker in stopped {
+    /// Restarts these brokers while the partition has no leader.
+    fn restarted(brokers: &[i32]) -> Fixture {
+        let mut fixture = Fixture::new(INVARIANT).tiered().record(leaderless());
+        for &broker in brokers {
             fixture = fixture.observe(broker, AnyEvent::Simulator(&ClusterEvent::Stopped { broker }));
+            fixture = fixture.observe(broker, AnyEvent::Simulator(&ClusterEvent::Started { broker }));
         }
-        fixture.observe(1, AnyEvent::Simulator(&ClusterEvent::Started { broker: 1 }))
+        fixture
     }
 
-    fn append(fixture: Fixture) -> Verdict {
+    fn append(fixture: Fixture) -> Result<(), String> {
         fixture.lead(1, 1, 1).append(1, 1, 1, 7, AppendOrigin::Leader).verdict
     }
 
