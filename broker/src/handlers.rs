@@ -118,6 +118,7 @@ use runtime::sync::{Lock, LockRank};
 use socket_server::{
     authorizer::Authorizer,
     conditions::ControllerConditions,
+    context::QueuedWrite,
     context::{self, HandlerResult, RequestContext},
     metrics::ServerMetrics,
     node_security::NodeSecurity,
@@ -333,6 +334,9 @@ pub(crate) fn handle(
         HandlerResult::Delayed(response) => HandlerResult::Delayed(Box::pin(response.instrument(span))),
         HandlerResult::Concurrent(response) => HandlerResult::Concurrent(Box::pin(response.instrument(span))),
         HandlerResult::Running(work) => HandlerResult::Running(Box::pin(work.instrument(span))),
+        HandlerResult::Queued(QueuedWrite { work, has_response }) => {
+            HandlerResult::Queued(QueuedWrite { work: Box::pin(work.instrument(span)), has_response })
+        }
         HandlerResult::Waiting(response) => HandlerResult::Waiting(Box::pin(response.instrument(span))),
     })
 }

@@ -97,6 +97,8 @@ const CONTROLLER_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a shutdown waits for connections and tasks once a log directory hangs.
 const BLOCKED_TASKS_WAIT: Duration = Duration::from_secs(1);
+/// After a slow disk has caught up, the time to read the requests that wait in sockets, and for followers to fetch them.
+const BACKLOG_WAIT: Duration = Duration::from_secs(1);
 
 /// The reason why a broker failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -384,6 +386,9 @@ impl Broker {
         let Services { config, server_config, partitions, lifecycle, .. } = &*services;
         // Skip controlled shutdown after a fatal error: the controller's state for this broker differs from its own.
         let has_failed = self.failure.borrow().is_some();
+        if !has_failed {
+            wait_for_delayed_writes(&server, partitions).await;
+        }
         if !has_failed
             && server_config.controlled_shutdown
             && !lifecycle.controlled_shutdown(CONTROLLED_SHUTDOWN_TIMEOUT, CONTROLLER_RESPONSE_TIMEOUT).await
@@ -410,6 +415,25 @@ impl Broker {
         let _ = self.heartbeats.await;
         partitions.shutdown(lifecycle.broker_epoch().or(self.unused_proof)).await;
         tracing::info!(node_id = %config.node_id, "broker stopped");
+    }
+}
+
+/// Waits until the writes that a slow disk has delayed are appended, while the broker still leads their partitions. A
+/// disk that stays slow gets the time after which a silent one fails.
+async fn wait_for_delayed_writes(server: &SocketServer, partitions: &ReplicaManager) {
+    let has_delayed_writes = || server.has_queued_writes() || partitions.has_slow_directory();
+    if !has_delayed_writes() {
+        return;
+    }
+
+    tracing::warn!("broker waits for a slow log directory before it stops");
+    let started = time::now();
+    let mut delayed_at = started;
+    while delayed_at.elapsed() < BACKLOG_WAIT && started.elapsed() < partitions.io_timeout() {
+        time::sleep(partition::STALL_POLL_INTERVAL).await;
+        if has_delayed_writes() {
+            delayed_at = time::now();
+        }
     }
 }
 

@@ -14,7 +14,7 @@
 //! | Layer | Modules | What they do |
 //! |---|---|---|
 //! | Operations | [`replica`], with a file for each subject | Ask the rules, then read or write the log and wake requests |
-//! | Parts | [`purgatory`], [`idle`], [`changes`], [`producer_limit`], [`config`], [`context`], `summary`, `remote_session` | Keep track of who waits for the replica, and of what it shares with others |
+//! | Parts | [`purgatory`], [`append_queue`], [`idle`], [`changes`], [`producer_limit`], [`config`], [`context`], `summary`, `remote_session` | Keep track of who waits for the replica, and of what it shares with others |
 //! | Pure rules | [`state`], [`isr`], `transactions` | Decide on the role, the ISR and the high watermark |
 //! | | [`activity`] | Decides what may happen to the log while it is flushed, copied or repaired |
 //! | | [`acknowledgement`] | Decides when a producer gets its response |
@@ -24,6 +24,7 @@
 
 pub mod acknowledgement;
 pub mod activity;
+pub mod append_queue;
 pub mod changes;
 pub mod config;
 pub mod context;

@@ -123,6 +123,17 @@ pub enum HandlerResult {
     /// The request has not taken effect yet. The future starts immediately, and later requests wait until it returns
     /// the next outcome.
     Running(Pin<Box<dyn Future<Output = HandlerResult> + Send>>),
+    /// A write waits for a slow disk. It goes on even if the connection closes. Later writes may start, so the handler
+    /// must have secured their order.
+    Queued(QueuedWrite),
+}
+
+/// The rest of a request whose write waits for a slow disk.
+pub struct QueuedWrite {
+    /// Returns the next outcome once the write has taken effect, or its disk has failed.
+    pub work: Pin<Box<dyn Future<Output = HandlerResult> + Send>>,
+    /// Whether the client gets a response, for which the later responses must wait.
+    pub has_response: bool,
 }
 
 impl HandlerResult {
@@ -139,6 +150,10 @@ impl HandlerResult {
             Self::Waiting(response) => Self::Waiting(Box::pin(timed(response, quota))),
             Self::Running(work) => {
                 Self::Running(Box::pin(timed(work, quota.clone()).map(move |next| next.timed(&quota))))
+            }
+            Self::Queued(QueuedWrite { work, has_response }) => {
+                let work = Box::pin(timed(work, quota.clone()).map(move |next| next.timed(&quota)));
+                Self::Queued(QueuedWrite { work, has_response })
             }
         }
     }

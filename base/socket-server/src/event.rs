@@ -5,8 +5,9 @@
 //! judge a response where it is decided, without any help from the handler. A real node reports nothing.
 
 use crate::authorizer::Principal;
-use crate::context::{ConnectionInfo, HandlerResult, ResponseAction, ResponseFuture};
+use crate::context::{ConnectionInfo, HandlerResult, QueuedWrite, ResponseAction, ResponseFuture};
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use protocol::{
     api::{self, ApiKey, Plane},
     frame::{LENGTH_BYTES, RequestHead},
@@ -112,17 +113,24 @@ pub(crate) fn report_outcome(id: RequestId, outcome: HandlerResult) -> HandlerRe
         HandlerResult::Delayed(response) => HandlerResult::Delayed(report_polls(id, response)),
         HandlerResult::Concurrent(response) => HandlerResult::Concurrent(report_polls(id, response)),
         HandlerResult::Waiting(response) => HandlerResult::Waiting(report_polls(id, response)),
-        HandlerResult::Running(mut work) => HandlerResult::Running(Box::pin(poll_fn(move |context| {
-            observe::emit(|| HandlerEvent::Resumed(id));
-            let polled = work.as_mut().poll(context);
-            if polled.is_pending() {
-                observe::emit(|| HandlerEvent::Suspended);
-            }
-            polled.map(|next| report_outcome(id, next))
-        }))),
+        HandlerResult::Running(work) => HandlerResult::Running(report_work(id, work)),
+        HandlerResult::Queued(QueuedWrite { work, has_response }) => {
+            HandlerResult::Queued(QueuedWrite { work: report_work(id, work), has_response })
+        }
     };
     observe::emit(|| HandlerEvent::Suspended);
     reporting
+}
+
+fn report_work(id: RequestId, mut work: BoxFuture<'static, HandlerResult>) -> BoxFuture<'static, HandlerResult> {
+    Box::pin(poll_fn(move |context| {
+        observe::emit(|| HandlerEvent::Resumed(id));
+        let polled = work.as_mut().poll(context);
+        if polled.is_pending() {
+            observe::emit(|| HandlerEvent::Suspended);
+        }
+        polled.map(|next| report_outcome(id, next))
+    }))
 }
 
 fn report_polls(id: RequestId, mut response: ResponseFuture) -> ResponseFuture {

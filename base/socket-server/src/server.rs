@@ -8,6 +8,7 @@
 //! | Connections | `max.connections`, the limits per address, the creation rates | `registry`, `acceptor` |
 //! | Handshakes | A deadline, and a number for each listener | `admission`, `pending` |
 //! | Memory | `queued.max.request.bytes`, from a request's first byte to its response's last | `budget` |
+//! | Writes that wait for a slow disk | Half of that in addition | `budget`, `connection` |
 //! | CPU | A time slice for each connection, and turns for expensive requests | `connection` |
 //!
 //! Nodes are exempt from the limits on connections and have a memory budget of their own, so that clients cannot stall
@@ -211,6 +212,11 @@ impl SocketServer {
             }
         });
         self.accepting.lock().push(accepting);
+    }
+
+    /// Returns whether a request waits for a slow disk. Its connection may have closed.
+    pub fn has_queued_writes(&self) -> bool {
+        self.shared.client_budget.queued_bytes() + self.shared.node_budget.queued_bytes() > 0
     }
 
     /// Stops accepting, closes all connections, and waits until they are closed.

@@ -14,8 +14,6 @@ pub enum DirectoryAction {
     MoveAborted,
     /// It stopped changes to the log, to copy the last records.
     Frozen,
-    /// It rejected a Produce request because the log was frozen.
-    ProduceRejected,
     /// The future replica replaced the frozen log.
     Moved,
     /// The log may change again.
@@ -40,7 +38,6 @@ impl DirectoryAction {
             Self::MoveCancelled => "move-cancelled",
             Self::MoveAborted => "move-aborted",
             Self::Frozen => "log-frozen",
-            Self::ProduceRejected => "frozen-log-rejected-produce",
             Self::Moved => "log-moved",
             Self::Unfrozen => "log-unfrozen",
             Self::DuplicateQuarantined { .. } => "duplicate-quarantined",

@@ -50,12 +50,19 @@ pub(super) fn shard_for(
     services.coordinator.shard_for(&services.metadata.image(), group)
 }
 
-/// Calls `write` at once, or after the swap if a move has frozen the shard's log. Later requests of the connection wait
-/// too, so they keep their order.
-pub(super) fn when_unfrozen(
+/// Calls `write` at once, or after a slow disk has answered, or after the swap if a move has frozen the shard's log.
+/// Later requests of the connection wait too, so they keep their order.
+pub(super) fn when_writable(
     shard: Arc<Shard<GroupShard>>,
     write: impl FnOnce(&Shard<GroupShard>) -> HandlerResult + Send + 'static,
 ) -> HandlerResult {
+    if let Some(disk_answers) = shard.queue_if_delayed() {
+        return HandlerResult::Running(Box::pin(async move {
+            let _place = disk_answers.await;
+            shard.wait_until_unfrozen().await;
+            write(&shard)
+        }));
+    }
     if !shard.is_frozen() {
         return write(&shard);
     }

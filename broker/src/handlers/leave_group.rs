@@ -3,7 +3,7 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
-    coordination::{committed, owned, shard_for_nonempty, when_unfrozen},
+    coordination::{committed, owned, shard_for_nonempty, when_writable},
     view::text,
 };
 use groups::{
@@ -40,7 +40,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
     };
     let services = services.clone();
     let context = context.clone();
-    when_unfrozen(shard, move |shard| {
+    when_writable(shard, move |shard| {
         let topics = shard.topics();
         let pending = shard.execute_write(|groups, clock| groups.leave(&group, leaving.clone(), &topics, clock));
         HandlerResult::Waiting(Box::pin(async move {

@@ -2,12 +2,15 @@
 //!
 //! A client can learn of a new partition before its leader has the metadata or the log. Kafka responds with
 //! `UNKNOWN_TOPIC_OR_PARTITION` or `NOT_LEADER_OR_FOLLOWER` then, and clients that do not retry fail.
+//!
+//! A Produce request waits longer if a slow disk delays the new log.
 
 use super::{
     Services,
     context::{HandlerResult, RequestContext},
     locate::TopicRef,
 };
+use crate::partition::STALL_POLL_INTERVAL;
 use metadata::image::Image;
 use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
 use runtime::time;
@@ -30,6 +33,8 @@ const BACKOFF: Duration = Duration::from_secs(5);
 pub(super) trait LeaderRequest: Send + Sync + 'static {
     /// Whether the request also waits for partitions that are missing from the metadata.
     const WAITS_FOR_METADATA: bool;
+    /// Whether the request goes on waiting for as long as a log directory is slow.
+    const WAITS_FOR_DISK: bool = false;
     /// The permission that the request needs on its topics.
     const OPERATION: AclOperation;
 
@@ -62,10 +67,12 @@ pub(super) fn when_ready<R: LeaderRequest>(
         TopicRef::Name(name) => !context.is_authorized(R::OPERATION, Resource::Topic(name)),
         TopicRef::Id(_) => false,
     });
-    if is_denied || now.as_millis() < context.connection.no_wait_before_ms.load(Ordering::Relaxed) {
+    let waits_for_disk = |services: &Services| R::WAITS_FOR_DISK && services.partitions.has_slow_directory();
+    let backs_off = now.as_millis() < context.connection.no_wait_before_ms.load(Ordering::Relaxed);
+    if is_denied || (backs_off && !waits_for_disk(services)) {
         return handle(services, context, request);
     }
-    let deadline = context.deadline_within(request.timeout_ms()).min(now + WAIT_MAX);
+    let mut deadline = context.deadline_within(request.timeout_ms()).min(now + WAIT_MAX);
     let services = services.clone();
     let context = context.clone();
     HandlerResult::Running(Box::pin(async move {
@@ -75,6 +82,14 @@ pub(super) fn when_ready<R: LeaderRequest>(
         runtime::sometimes!(!starting.is_empty(), "request waits for the leader of a new partition");
         for tp in starting {
             services.partitions.wait_until_started(tp, deadline).await;
+            while services.partitions.is_starting(tp) && waits_for_disk(&services) {
+                // The log gets the usual time once the disk answers.
+                while services.partitions.is_starting(tp) && waits_for_disk(&services) {
+                    services.partitions.wait_until_started(tp, time::now() + STALL_POLL_INTERVAL).await;
+                }
+                deadline = time::now() + WAIT_MAX;
+                services.partitions.wait_until_started(tp, deadline).await;
+            }
         }
         if request.timeout_ms() > 0 && (!was_found || time::now() >= deadline) {
             context.connection.no_wait_before_ms.store((time::now() + BACKOFF).as_millis(), Ordering::Relaxed);

@@ -3,7 +3,7 @@
 use super::{
     Services,
     context::{HandlerResult, RequestContext, ResponseAction},
-    coordination::{committed, owned, shard_for, when_unfrozen},
+    coordination::{committed, owned, shard_for, when_writable},
     locate::{self, TopicRef},
 };
 use groups::{
@@ -123,7 +123,7 @@ pub(super) fn handle(
     let retention_ms = has_retention.then_some(request.retention_time_ms);
     let services = services.clone();
     let context = context.clone();
-    when_unfrozen(shard, move |shard| {
+    when_writable(shard, move |shard| {
         // The topics are read under the lock: a concurrent topic deletion either rejects the commit or removes it
         // afterwards.
         let pending = shard.execute_write(|groups, clock| {

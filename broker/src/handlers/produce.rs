@@ -4,8 +4,8 @@
 //! acks=all the response waits for the high watermark, while later requests on the connection proceed. They do not
 //! start while a transaction is being verified, so batches keep their order.
 //!
-//! A batch for a stalled replica waits for at most two seconds, and is then rejected. If its own write hangs, its
-//! outcome is unknown, and its retry is appended behind it.
+//! A batch for a slow disk waits until it is appended or its log directory fails, whatever the request's timeout, because
+//! a producer with acks=0 cannot retry. The connection's batches for other replicas are appended meanwhile.
 //!
 //! `append_batches` has the steps in their order: `validation`, `appends`, and then the wait in `response`.
 
@@ -26,9 +26,9 @@ use super::{
 };
 use crate::partition::{acknowledgement::Acks, replica::appending::AppendError};
 use crate::transaction_coordinator::verification::VerificationError;
-use appends::{AppendOutcome, BatchAppender, DeferredBatch, ValidBatch};
+use appends::{AppendOutcome, BatchAppender, QueuedBatch, UnfinishedBatches, ValidBatch};
 use bytes::{Bytes, BytesMut};
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::join_all};
 use metadata::{
     config::share::accepts_dead_letters,
     image::{Image, TopicImage},
@@ -46,7 +46,10 @@ use protocol::{
 };
 use response::ResponseBuilder;
 use runtime::sometimes;
-use socket_server::authorizer::{AclOperation, Resource};
+use socket_server::{
+    authorizer::{AclOperation, Resource},
+    context::QueuedWrite,
+};
 use std::sync::Arc;
 use validation::BatchValidator;
 
@@ -76,7 +79,7 @@ enum Rejection {
 }
 
 /// Appends the batches and responds immediately, unless the request must wait for replication (acks=all), a flush, an
-/// expensive validation, a transaction coordinator, the leader of a new partition, or the end of a replica's move.
+/// expensive validation, a transaction coordinator, the leader of a new partition, or a slow disk.
 ///
 /// With acks=0 there is no response; an error closes the connection, so that the client notices it (`KafkaApis`).
 pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request: ProduceRequest) -> HandlerResult {
@@ -90,6 +93,7 @@ pub(super) fn handle(services: &Arc<Services>, context: &RequestContext, request
 
 impl LeaderRequest for ProduceRequest {
     const WAITS_FOR_METADATA: bool = true;
+    const WAITS_FOR_DISK: bool = true;
     const OPERATION: AclOperation = AclOperation::Write;
 
     fn partitions(&self, version: i16) -> impl Iterator<Item = (TopicRef<'_>, PartitionIndex)> {
@@ -181,7 +185,7 @@ fn find_writable<'a>(
     if accepts_dead_letters(image, &topic.name) { Ok(topic) } else { Err(ErrorCode::TopicAuthorizationFailed) }
 }
 
-/// Validates and appends each batch in turn, and then the deferred ones. Responds once all are acknowledged.
+/// Validates and appends each batch in turn, then the deferred ones, and then the queued ones. Responds once all are acknowledged.
 async fn append_batches(
     services: Arc<Services>,
     context: RequestContext,
@@ -193,7 +197,7 @@ async fn append_batches(
 ) -> HandlerResult {
     let mut validator = BatchValidator::new(&services.validation_slots, &context, timeout_ms);
     let mut response = ResponseBuilder::new(context.api_version);
-    let mut deferred = Vec::new();
+    let mut unfinished = UnfinishedBatches::default();
     for topic in topics {
         response.add_topic(topic.name, topic.topic_id, topic.batches.len());
         for (partition, records) in topic.batches {
@@ -208,19 +212,41 @@ async fn append_batches(
                 Ok(batch) => appender.check_and_append(batch).await,
                 Err(rejection) => AppendOutcome::Rejected(rejection),
             };
-            match outcome {
-                AppendOutcome::Appended(appended) => response.set_appended(position, appended),
-                AppendOutcome::Rejected(rejection) => response.set_rejected(position, rejection),
-                AppendOutcome::Unverified { batch, .. } => deferred.push(DeferredBatch { batch, position }),
-            }
+            unfinished.record(position, outcome, &mut response);
         }
     }
 
-    if !deferred.is_empty() {
+    if !unfinished.deferred.is_empty() {
         // Boxed, so that other requests do not allocate room for this future.
-        Box::pin(appender.verify_and_append(deferred, &services.verifier, &mut response)).await;
+        Box::pin(appender.verify_and_append(&mut unfinished, &services.verifier, &mut response)).await;
+    }
+    if unfinished.queued.is_empty() {
+        return respond_when_acknowledged(services, context, response, acks, timeout_ms);
     }
 
+    let work = Box::pin(async move {
+        let finish = |QueuedBatch { append, position }| {
+            appender.finish_queued(append, &services.verifier).map(move |result| (position, result))
+        };
+        for (position, result) in join_all(unfinished.queued.into_iter().map(finish)).await {
+            match result {
+                Ok(appended) => response.set_appended(position, appended),
+                Err(rejection) => response.set_rejected(position, rejection),
+            }
+        }
+        respond_when_acknowledged(services, context, response, acks, timeout_ms)
+    });
+    HandlerResult::Queued(QueuedWrite { work, has_response: acks != 0 })
+}
+
+/// Responds to a request whose batches are all appended or rejected, at once or after their acknowledgements.
+fn respond_when_acknowledged(
+    services: Arc<Services>,
+    context: RequestContext,
+    mut response: ResponseBuilder,
+    acks: i16,
+    timeout_ms: i32,
+) -> HandlerResult {
     if !response.has_pending_acks() {
         return HandlerResult::Done(respond(&services, &context, response.build(), acks));
     }
@@ -249,7 +275,7 @@ async fn locate_and_validate(
     // Offsets and leader epoch are assigned in place if nothing else references the request buffer; otherwise in a
     // copy.
     let bytes = records.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
-    Ok(ValidBatch { partition: replica, bytes, header, acks })
+    Ok(ValidBatch { partition: replica, bytes, header, acks, place: None })
 }
 
 /// Adds the throttle time, and the current leader of each partition that has moved. With acks=0, sends nothing.

@@ -12,7 +12,7 @@
 //! | A quarantine | `request_quarantine` | `end_quarantine` | its truncation waits | waits | waits for that copy |
 //! | A repair | `begin_repair`, `mark_outdated` | `on_replaced`, `end_needless_repair` | go on, unless outdated | goes on | waits |
 //! | Another replica's repair from this log | `on_copied` | a minute later | go on | goes on | keeps tombstones |
-//! | The next epoch of the same leader | `begin_next_epoch` | its start, or a second later | appends wait | | goes on |
+//! | The next epoch of the same leader | `begin_next_epoch` | its start | appends wait, but only a second for a manifest | | goes on |
 //!
 //! Work outside the lock must also learn whether the log is still the one that it has read. It compares the
 //! [`LogGeneration`] from before and after.
@@ -31,7 +31,7 @@ const FLUSH_PAUSE: Duration = Duration::from_millis(5);
 const QUARANTINE_PAUSE: Duration = Duration::from_millis(100);
 /// For how long after its last read another replica counts as copying the log.
 const COPY_IDLE_MS_MAX: u64 = 60_000;
-/// For how long appends wait for the next epoch of the same leader. Later requests on their connections wait too.
+/// For how long appends wait for the next epoch of the same leader, if that needs the manifest of a tiered partition.
 const EPOCH_WAIT_MS_MAX: u64 = 1_000;
 
 /// Changes whenever an offset or a file position of a log may stop naming the same record.
@@ -151,7 +151,7 @@ impl LogActivity {
         None
     }
 
-    /// Returns for how long an append may still wait for the start of the leader's next epoch.
+    /// Returns for how long an append may still wait for the manifest that the leader's next epoch needs.
     pub fn epoch_wait(&self, now: MonotonicMillis) -> Option<Duration> {
         let deadline = self.epoch_deadline?;
         (now < deadline).then(|| Duration::from_millis(deadline.0 - now.0))

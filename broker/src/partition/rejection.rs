@@ -29,7 +29,7 @@ pub enum AppendRejection {
     /// The last records are being copied to another log directory (`KAFKA_STORAGE_ERROR`).
     #[error("the log is moving to another log directory")]
     Frozen,
-    /// A call on the log's disk has been blocked for seconds (`KAFKA_STORAGE_ERROR`).
+    /// A call on the log's disk has been blocked for a second (`KAFKA_STORAGE_ERROR`). A producer's batch waits instead.
     #[error("the log directory does not respond")]
     Stalled,
     /// The batch is a producer's first, and the broker has no room for its state (`POLICY_VIOLATION`). A retry would

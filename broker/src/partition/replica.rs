@@ -37,6 +37,7 @@ pub mod verifying;
 mod watching;
 
 use super::activity::LogActivity;
+use super::append_queue::AppendQueue;
 use super::changes::{ChangeTracker, TrackedLog};
 use super::config::ThrottledRoles;
 use super::context::ReplicaContext;
@@ -68,6 +69,7 @@ pub struct Partition {
     context: Arc<ReplicaContext>,
     traffic: Arc<ReplicaTraffic>,
     shared: Arc<SharedState>,
+    append_queue: Arc<AppendQueue>,
     replica: DiskLock<Replica>,
 }
 
@@ -183,7 +185,7 @@ impl Partition {
             };
             replica.publish_summary();
             let replica = DiskLock::new(LockRank::Partition, disk, replica).with_release_hook(Replica::before_release);
-            Self { id, topic, changes, context, traffic, shared, replica }
+            Self { id, topic, changes, context, traffic, shared, append_queue: Arc::default(), replica }
         })
     }
 

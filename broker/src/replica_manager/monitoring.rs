@@ -7,8 +7,8 @@
 //!
 //! - A busy replica causes no error. Appends queue, and take turns with all other work. Fetch and the replica fetchers
 //!   go on with their other partitions.
-//! - No new work starts on a stalled replica. Produce waits briefly, Fetch and the replica fetchers skip it, other
-//!   requests get a retriable error, and metadata updates are deferred ([`super::updates`]).
+//! - No new work starts on a stalled replica. Produce and OffsetCommit wait, Fetch and the replica fetchers skip it,
+//!   other requests get a retriable error, and metadata updates are deferred ([`super::updates`]).
 //! - A task that serves several directories is never the one that stays blocked: it gives the work to another task or
 //!   thread, or it is replaced, like a replica fetcher. The exception is a connection whose Fetch or coordinator
 //!   request makes the call that hangs. Its client times out and reconnects.
@@ -51,13 +51,19 @@ impl ReplicaManager {
         self.fail_directory(dir_index);
     }
 
-    pub(super) fn io_timeout(&self) -> Duration {
+    /// Returns `gregor.log.dir.io.timeout.ms`.
+    pub fn io_timeout(&self) -> Duration {
         self.properties.value(broker_keys::GREGOR_LOG_DIR_IO_TIMEOUT_MS)
     }
 
     /// Waits until any log directory has had an overdue call for seconds, or has timed out. Tasks may then never end.
     pub async fn any_directory_hangs(&self) {
         select_all(self.directories.iter().map(|directory| Box::pin(directory.disk.blocked(STALL_WAIT_MAX)))).await;
+    }
+
+    /// Returns whether a call is overdue on a log directory that has not timed out.
+    pub fn has_slow_directory(&self) -> bool {
+        self.directories.iter().any(|directory| directory.disk.has_overdue_call() && !directory.disk.has_timed_out())
     }
 
     /// Returns whether the broker can go on if a log directory hangs.

@@ -279,6 +279,11 @@ impl Cluster {
         self.hosts[&id].other_disks[0].set_faults(faults);
     }
 
+    /// Returns the disk of a node's second log directory.
+    pub fn second_disk(&self, id: i32) -> disk::SimDisk {
+        self.hosts[&id].other_disks[0].clone()
+    }
+
     /// Sets the faults of a node's third log directory.
     pub fn set_third_disk_faults(&self, id: i32, faults: disk::DiskFaults) {
         self.hosts[&id].other_disks[1].set_faults(faults);

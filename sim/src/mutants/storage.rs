@@ -43,8 +43,22 @@ pub const ALL: &[Mutant] = &[
         name: "slow-directory-fails",
         source: "Kafka fails a log directory only after an I/O error",
         about: "a log directory fails as soon as one call is slow",
-        expected: &["slow_disks_stay_in_service"],
+        expected: &["slow_disks_stay_in_service", "appends_match_model"],
         seeds_max: 200,
+    },
+    Mutant {
+        name: "slow-disk-rejects-produce",
+        source: "Kafka waits for its disk",
+        about: "a batch is rejected, and with acks=0 dropped, if its disk pauses",
+        expected: &["appends_match_model"],
+        seeds_max: 200,
+    },
+    Mutant {
+        name: "queued-batch-is-overtaken",
+        source: "Kafka handles one request of a connection at a time",
+        about: "a batch is appended before the earlier ones that have waited for a slow disk",
+        expected: &["appends_match_model"],
+        seeds_max: 400,
     },
     Mutant {
         name: "slow-write-fails-fetch",
@@ -335,7 +349,7 @@ pub const ALL: &[Mutant] = &[
         name: "move-rejects-produce",
         source: "Partition.maybeReplaceCurrentWithFutureReplica",
         about: "a Produce request fails during the last step of a move, instead of waiting for it",
-        expected: &["moves_complete_unnoticed"],
+        expected: &["appends_match_model"],
         seeds_max: 400,
     },
     Mutant {

@@ -164,11 +164,6 @@ impl<T> DiskLock<T> {
         own_stall.max(disk.stalled_for())
     }
 
-    /// Waits until the lock has been stalled for `stall_max`, or its disk has timed out.
-    pub async fn unresponsive(&self, stall_max: Duration) {
-        self.disk().timed_out_or(|| self.stalled_for() >= Some(stall_max)).await;
-    }
-
     /// Waits until it is worth trying again after [`Stalled::Temporary`].
     pub async fn released(&self) {
         if self.is_busy() {
@@ -183,8 +178,8 @@ impl<T> DiskLock<T> {
     /// that still do: a caller that needs two writes in order awaits the first.
     ///
     /// # Errors
-    /// If the lock is lost, or has been stalled for `stall_max`. `work` has not run then.
-    pub async fn write<R>(&self, stall_max: Duration, mut work: impl FnMut(&mut T) -> R) -> Result<R, Stalled> {
+    /// Only [`Stalled::Permanent`]: a writer waits for a stall until the disk times out. `work` has not run then.
+    pub async fn write<R>(&self, mut work: impl FnMut(&mut T) -> R) -> Result<R, Stalled> {
         #[cfg(feature = "simulation")]
         if let Some(disk) = self.disk_with_slow_writes() {
             Box::pin(self.queue_for_slow_write(disk)).await;
@@ -196,21 +191,19 @@ impl<T> DiskLock<T> {
             }
         }
         // Boxed, so that other writes do not allocate room for this future.
-        Box::pin(self.write_in_turn(stall_max, work)).await
+        Box::pin(self.write_in_turn(work)).await
     }
 
     #[mutant("writers-starve-readers", self.holds.grant_turn() => None)]
-    async fn write_in_turn<R>(&self, stall_max: Duration, mut work: impl FnMut(&mut T) -> R) -> Result<R, Stalled> {
-        let first_in_queue = crate::select! {
+    async fn write_in_turn<R>(&self, mut work: impl FnMut(&mut T) -> R) -> Result<R, Stalled> {
+        let disk = self.disk();
+        // The first writer may be the one that is blocked for good.
+        let _first_in_queue = crate::select! {
             first = self.writers.lock() => Some(first),
-            () = self.unresponsive(stall_max) => None,
+            () = disk.timed_out_or(|| false) => None,
         };
-        // The stall may have ended just now, but a writer that has left the queue must not overtake those in it.
-        if first_in_queue.is_none() && !self.has_timed_out() {
-            return Err(Stalled::Temporary);
-        }
 
-        while self.stalled_for() < Some(stall_max) {
+        loop {
             if self.is_busy() || self.stalled_for().is_some() {
                 self.released().await;
                 continue;
@@ -223,7 +216,6 @@ impl<T> DiskLock<T> {
                 result => return result,
             }
         }
-        Err(Stalled::Temporary)
     }
 
     fn try_write<R>(&self, work: &mut impl FnMut(&mut T) -> R) -> Result<R, Stalled> {
@@ -303,9 +295,8 @@ mod tests {
         assert_eq!(slow.lock(Patience::UntilStalled).err(), Some(Stalled::Temporary));
         assert_eq!(other.lock(Patience::UntilBusy).err(), None);
         task::block_on_real(async {
-            assert_eq!(slow.write(Duration::ZERO, |written| written.push(0)).await, Err(Stalled::Temporary));
             let [first, second] = [1, 2].map(|number| {
-                let mut write = Box::pin(slow.write(Duration::MAX, move |written| written.push(number)));
+                let mut write = Box::pin(slow.write(move |written| written.push(number)));
                 assert!(write.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
                 write
             });

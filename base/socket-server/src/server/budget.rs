@@ -20,6 +20,17 @@
 //!   a second in which its peer moved neither 64 KiB nor a tenth of what it holds, or after a longer wait for the node.
 //! - Small requests never wait, but they can have large responses, and delayed ones add up. Well above the limit, at
 //!   the ceiling, the largest holders are therefore closed too.
+//!
+//! Writes that wait for a slow disk are counted apart, so that they take no room from those for other disks:
+//!
+//! | If they fill | Then |
+//! |---|---|
+//! | A sixteenth of the limit, on one connection | That connection is not read |
+//! | A quarter, on all connections | Nor is any other that has such a write |
+//! | Half | No Produce request starts |
+//!
+//! A connection that waits for the node does not stall meanwhile. Closing it would drop the records that a producer with
+//! `acks=0` has sent.
 
 use super::ServerLimits;
 use crate::metrics::BudgetGauges;
@@ -33,7 +44,7 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicI64, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -65,6 +76,10 @@ pub(super) struct RequestBudget {
     gauges: BudgetGauges,
     /// The part that is not in delayed requests.
     active: AtomicI64,
+    /// The bytes of the writes that wait for a slow disk, which are not part of the usage.
+    queued: AtomicUsize,
+    /// The monotonic time, in nanoseconds, until which connections may still be catching up with the last such write.
+    catches_up_until_ns: AtomicU64,
     holders: Lock<Holders>,
     released: Notify,
 }
@@ -86,6 +101,8 @@ struct Holders {
 struct Holder {
     /// `None` once the connection is evicted.
     holding: Lock<Option<Holding>>,
+    /// Whether the connection's task is in the handler of a write, where the disk may block it.
+    is_writing: AtomicBool,
     stop: Arc<Notify>,
 }
 
@@ -116,6 +133,12 @@ pub(super) struct BudgetShare {
     /// When the connection last made progress, and the bytes that it has moved since.
     progress: (Instant, usize),
     overdraft: Option<Overdraft>,
+}
+
+/// The memory of one write that waits for a slow disk. Dropping it releases the bytes.
+pub(super) struct QueuedBytes {
+    budget: Arc<RequestBudget>,
+    bytes: usize,
 }
 
 /// The right of one request to exceed the limit of its size class.
@@ -156,6 +179,8 @@ impl RequestBudget {
             ceiling: limit.saturating_add((limit / 2).max(limits.request_bytes_max).max(HEADROOM_BYTES_MIN)),
             gauges,
             active: AtomicI64::new(0),
+            queued: AtomicUsize::new(0),
+            catches_up_until_ns: AtomicU64::new(0),
             holders: Lock::new(LockRank::Server, Holders::default()),
             released: Notify::new(),
         })
@@ -166,7 +191,11 @@ impl RequestBudget {
         let now = time::now();
         let holding =
             Holding { usage: MemoryUsage::default(), waiting_for: WaitingFor::Peer, stalls_at: now, overdraft: None };
-        let holder = Arc::new(Holder { holding: Lock::new(LockRank::MemoryHolding, Some(holding)), stop });
+        let holder = Arc::new(Holder {
+            holding: Lock::new(LockRank::MemoryHolding, Some(holding)),
+            is_writing: AtomicBool::new(false),
+            stop,
+        });
         let mut holders = self.holders.lock();
         let id = holders.next;
         holders.next += 1;
@@ -188,6 +217,32 @@ impl RequestBudget {
     /// request whose estimate does not fit still waits for the overdraft, and so runs without another of its size.
     pub(super) fn working_bytes_max(&self) -> usize {
         MEDIUM_BYTES.max(self.medium.limit / 4)
+    }
+
+    /// Charges a write that waits for a slow disk.
+    pub(super) fn queue(self: &Arc<Self>, bytes: usize) -> QueuedBytes {
+        self.queued.fetch_add(bytes, Ordering::Relaxed);
+        QueuedBytes { budget: self.clone(), bytes }
+    }
+
+    /// Returns the memory of all writes that wait for a slow disk.
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.queued.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a connection may start another write, if it has `own_bytes` of those that wait for a slow disk.
+    #[inline]
+    pub(super) fn has_room_to_queue(&self, own_bytes: usize) -> bool {
+        let limit = self.medium.limit;
+        match own_bytes {
+            0 => self.queued_bytes() <= limit / 2,
+            _ => own_bytes < limit / 16 && self.queued_bytes() < limit / 4,
+        }
+    }
+
+    /// Returns whether a slow disk may be the reason why the node keeps connections waiting.
+    fn waits_for_disk(&self, now: Instant) -> bool {
+        self.queued_bytes() > 0 || now.as_nanos() < self.catches_up_until_ns.load(Ordering::Relaxed)
     }
 
     fn used(&self) -> usize {
@@ -240,14 +295,16 @@ impl RequestBudget {
         let limit = self.class(demand.is_large()).limit;
         let now = time::now();
         let target = limit.saturating_sub(demand.extra_bytes.min(self.working_bytes_max()));
-        let rank = |id, Holding { usage, waiting_for, stalls_at, .. }| {
+        let waits_for_disk = self.waits_for_disk(now);
+        let has_stalled = |it: Holding| it.stalls_at < now && (it.waiting_for == WaitingFor::Peer || !waits_for_disk);
+        let rank = |id, holding @ Holding { usage, waiting_for, stalls_at, .. }| {
             let may_go = waiting_for == WaitingFor::Peer || !demand.is_large() || usage.active > MEDIUM_BYTES;
-            (may_go && usage.active > 0 && stalls_at < now && id != waiter).then_some((stalls_at, 0))
+            (may_go && usage.active > 0 && has_stalled(holding) && id != waiter).then_some((stalls_at, 0))
         };
         self.evict(rank, || self.active() >= target - target / 8);
         // A request that exceeds its limit alone needs the overdraft, however little its holder has.
         if !self.fits(demand) {
-            let blocks = |it: Holding| it.overdraft == Some(demand.is_large()) && it.stalls_at < now;
+            let blocks = |it: Holding| it.overdraft == Some(demand.is_large()) && has_stalled(it);
             self.evict(|id, holding| (blocks(holding) && id != waiter).then_some((now, 0)), || true);
         }
     }
@@ -265,9 +322,11 @@ impl RequestBudget {
     }
 
     /// Evicts the connections that have a `rank` while memory `is_short`: by earliest time, most bytes, and newest.
+    /// One that is in the middle of a write could free nothing before the disk answers.
     fn evict(&self, rank: impl Fn(u64, Holding) -> Option<(Instant, usize)>, is_short: impl Fn() -> bool) {
         let holders = self.holders.lock();
         let mut candidates: Vec<_> = (holders.by_id.iter())
+            .filter(|(_, holder)| !holder.is_writing.load(Ordering::Relaxed))
             .filter_map(|(id, holder)| {
                 let (since, bytes) = rank(*id, (*holder.holding.lock())?)?;
                 Some(((since, Reverse((bytes, *id))), holder))
@@ -288,6 +347,19 @@ impl RequestBudget {
     fn release(&self, holder: &Holder) {
         let holding = holder.holding.lock().take();
         self.change(holding.map(|holding| holding.usage).unwrap_or_default(), MemoryUsage::default());
+    }
+}
+
+impl QueuedBytes {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl Drop for QueuedBytes {
+    fn drop(&mut self) {
+        self.budget.catches_up_until_ns.store((time::now() + NODE_STALL).as_nanos(), Ordering::Relaxed);
+        self.budget.queued.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -354,6 +426,24 @@ impl BudgetShare {
     #[inline]
     pub(super) fn advanced(&mut self, now: Instant) {
         self.progress = (now, 0);
+    }
+
+    /// Reports that the handler of a write is about to run on the connection's task.
+    #[inline]
+    pub(super) fn begin_write(&self) {
+        self.holder.is_writing.store(true, Ordering::Relaxed);
+    }
+
+    /// Reports that this handler has returned. The time that the disk took is not the peer's stall.
+    #[inline]
+    pub(super) fn end_write(&mut self, now: Instant) {
+        self.advanced(now);
+        if self.charged != MemoryUsage::default()
+            && let Some(holding) = self.holder.holding.lock().as_mut()
+        {
+            holding.stalls_at = holding.stalls_at.max(now + PEER_STALL);
+        }
+        self.holder.is_writing.store(false, Ordering::Relaxed);
     }
 
     /// Returns the bytes of started requests at which the connection starts no further one.

@@ -6,8 +6,10 @@
 //! client's task takes turns with the others if it is costly.
 //!
 //! Backpressure means that the socket is not read: while the response queue is full, a client quota's throttle time
-//! runs, or the memory budget has no room. A connection is idle only if it moves no bytes and awaits no response.
+//! runs, the memory budget has no room, or too many writes wait for a slow disk (`queueing`). A connection is idle only
+//! if it moves no bytes, and waits for neither a response nor a disk.
 
+mod queueing;
 mod sending;
 mod starting;
 
@@ -25,9 +27,10 @@ use crate::{
 use bytes::BytesMut;
 use metadata::image::SecurityImage;
 use protocol::{
-    api::Plane,
+    api::{METADATA, PRODUCE, Plane},
     frame::{FrameError, FrameReader, peek_api_key},
 };
+use queueing::QueuedWrites;
 use runtime::{
     net::{ReadHalf, WriteHalf},
     sync::Notify,
@@ -51,6 +54,8 @@ use std::{
 const GRACE: Duration = Duration::from_secs(5);
 /// The timer interval of a connection without an idle timeout.
 const TIMER_INTERVAL: Duration = Duration::from_secs(3_600);
+/// How often a connection that the writes of others keep from being read checks whether they have gone on.
+const QUEUE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A buffer with a larger capacity is freed when it becomes empty.
 const RETAINED_BYTES_MAX: usize = 64 << 10;
 /// A request of at least this size does not share its buffer with the data that follows it.
@@ -103,6 +108,7 @@ pub(super) struct ServerConnection {
     /// A complete request that waits for room in the budget.
     held_back: Option<Box<ReceivedRequest>>,
     running: Option<RunningRequest>,
+    queued: QueuedWrites,
     responses: ResponseQueue,
     /// False once a request closes the connection. Earlier responses are still sent.
     reading: bool,
@@ -122,6 +128,8 @@ pub(super) struct ServerConnection {
 enum Wakeup {
     Outcome(HandlerResult),
     Response,
+    /// A queued write has finished, and may ask to close the connection.
+    Written(Option<&'static str>),
     Received(usize),
     Room,
     Alarm,
@@ -178,6 +186,7 @@ impl ServerConnection {
             last_large: None,
             held_back: None,
             running: None,
+            queued: QueuedWrites::default(),
             responses: ResponseQueue::new(limits.queued_requests_max),
             reading: true,
             is_muted: false,
@@ -206,7 +215,9 @@ impl ServerConnection {
     async fn step(&mut self, mut stopped: Pin<&mut impl Future<Output = ()>>) -> Result<(), CloseReason> {
         self.start_requests().await;
         self.send_responses(stopped.as_mut()).await?;
-        let is_open = self.accepts_requests();
+        // Other connections change this at any time, so one answer must serve the whole step.
+        let waits_for_disk = self.waits_for_disk();
+        let is_open = !waits_for_disk && self.accepts_requests();
         let demand = self.demand();
         let has_request =
             self.held_back.is_some() || matches!(self.frames.bytes_needed(&self.received), Ok(0) | Err(_));
@@ -224,8 +235,15 @@ impl ServerConnection {
             task::yield_now().await;
             return Ok(());
         }
-        match self.wait(is_open, (!has_room).then_some(demand), stopped).await? {
+        match self.wait(is_open, waits_for_disk, (!has_room).then_some(demand), stopped).await? {
             Wakeup::Response => self.share.advanced(time::now()),
+            Wakeup::Written(close) => {
+                self.active = time::now();
+                self.share.advanced(self.active);
+                if let Some(reason) = close.filter(|_| self.reading) {
+                    self.close(reason);
+                }
+            }
             Wakeup::Room => self.active = time::now(),
             Wakeup::Received(0) => return Err(CloseReason::Peer),
             Wakeup::Received(count) => {
@@ -237,7 +255,12 @@ impl ServerConnection {
                 self.share.advanced(time::now());
                 self.push_outcome(running.request, running.cost, outcome);
             }
-            Wakeup::Alarm => self.on_alarm(is_open && !has_room)?,
+            Wakeup::Alarm => {
+                if waits_for_disk {
+                    self.share.advanced(time::now());
+                }
+                self.on_alarm(waits_for_disk || (is_open && !has_room))?;
+            }
         }
         Ok(())
     }
@@ -251,6 +274,21 @@ impl ServerConnection {
                 || (self.responses.has_capacity()
                     && self.responses.bytes() < self.share.in_flight_bytes_max()
                     && (self.held_back.is_some() || peek_api_key(&self.received).is_none_or(is_pipelined))))
+    }
+
+    /// Returns whether the next request must wait for the writes that a slow disk delays.
+    fn waits_for_disk(&self) -> bool {
+        let next = match &self.held_back {
+            Some(request) => Some(request.api_key()),
+            None => peek_api_key(&self.received),
+        };
+        let has_room = self.share.budget().has_room_to_queue(self.queued.bytes());
+        if self.queued.is_empty() {
+            return !has_room && next == Some(PRODUCE);
+        }
+        // A producer asks for metadata between its writes. Any other request may depend on them.
+        let may_overtake = next.is_none_or(|api_key| api_key == PRODUCE || api_key == METADATA);
+        !(has_room && may_overtake && self.shared.options.limits.queued_requests_max > 1)
     }
 
     fn running_bytes(&self) -> usize {
@@ -287,10 +325,14 @@ impl ServerConnection {
     async fn wait(
         &mut self,
         is_open: bool,
+        waits_for_disk: bool,
         unmet: Option<Demand>,
         stopped: Pin<&mut impl Future<Output = ()>>,
     ) -> Result<Wakeup, CloseReason> {
-        let alarm = self.next_alarm();
+        let mut alarm = self.next_alarm();
+        if waits_for_disk {
+            alarm = alarm.min(time::now() + QUEUE_POLL_INTERVAL);
+        }
         if alarm < self.timer.deadline() {
             self.timer.reset(alarm);
         }
@@ -304,7 +346,7 @@ impl ServerConnection {
             && unmet.is_none()
             && self.received.is_empty()
             && (self.info.share_connection_id.load(Ordering::Relaxed) != 0 || self.responses.is_oldest_forwarded());
-        let Self { responses, reader, received, share, timer, running, shared, .. } = self;
+        let Self { responses, reader, received, share, timer, running, queued, shared, .. } = self;
         let running = async {
             let Some(running) = running else { return std::future::pending().await };
             (&mut running.task).await.map_err(|_| CloseReason::Requested("a request handler panicked"))
@@ -322,6 +364,7 @@ impl ServerConnection {
             // First, because a peer can keep the other branches ready for ever.
             () = stopped => Err(shared.stop_reason()),
             () = poll_fn(|context| responses.poll(context)), if has_pending => Ok(Wakeup::Response),
+            close = queued.next_finished() => Ok(Wakeup::Written(close)),
             read = reading, if is_open || watches_peer => Ok(read?),
             outcome = running => outcome.map(Wakeup::Outcome),
             () = timer => Ok(Wakeup::Alarm),
@@ -339,9 +382,9 @@ impl ServerConnection {
         wanted.filter(|_| !self.share.budget().is_exhausted())
     }
 
-    /// Returns when the idle timeout expires. A connection that waits for a response is not idle.
+    /// Returns when the idle timeout expires. A connection that waits for a response or a write is not idle.
     fn idle_deadline(&self) -> Option<Instant> {
-        let is_idle = self.responses.is_empty() && self.running.is_none();
+        let is_idle = self.responses.is_empty() && self.running.is_none() && self.queued.is_empty();
         self.shared.options.limits.idle_max.filter(|_| is_idle).map(|limit| self.active + limit)
     }
 

@@ -32,6 +32,8 @@ pub(super) enum Pipelining {
     Blocked,
     /// Later requests may start. The future runs once it is the oldest.
     Allowed,
+    /// Like `Allowed`, for a write that waits for a slow disk, and so has no deadline.
+    Queued,
     /// Later requests may start. The future runs from the start, and keeps to its own deadline.
     Concurrent,
 }
@@ -118,8 +120,9 @@ impl ResponseQueue {
 
     /// Returns the deadline of the oldest request if the connection has to enforce it.
     pub(super) fn oldest_deadline(&self) -> Option<Instant> {
-        let oldest = self.entries.front().filter(|oldest| matches!(oldest.response, Response::Waiting(..)))?;
-        oldest.request.map(|request| request.deadline)
+        let oldest = self.entries.front()?;
+        let has_deadline = matches!(oldest.response, Response::Waiting(_, Pipelining::Blocked | Pipelining::Allowed));
+        oldest.request.filter(|_| has_deadline).map(|request| request.deadline)
     }
 
     /// Returns whether the oldest request is one that a broker forwards to the controller.

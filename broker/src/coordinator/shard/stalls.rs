@@ -3,8 +3,9 @@
 
 use super::{Shard, ShardState};
 use crate::coordinator::CoordinatorShard;
+use crate::partition::{STALL_POLL_INTERVAL, append_queue::QueuePlace};
 use protocol::{coordinator::Effects, error_code::ErrorCode};
-use runtime::{sync::LockGuard, task};
+use runtime::{sync::LockGuard, task, time};
 use std::sync::{Arc, atomic::Ordering};
 
 impl<S: CoordinatorShard> Shard<S> {
@@ -20,6 +21,23 @@ impl<S: CoordinatorShard> Shard<S> {
             None if is_stalled() => Err(ErrorCode::CoordinatorLoadInProgress),
             None => Err(ErrorCode::NotCoordinator),
         }
+    }
+
+    /// If a slow disk delays the shard's writes, takes a place among them, and returns the wait for the disk. The caller
+    /// keeps the place until it has written, so that a client's retry cannot overtake the write that it has given up on.
+    pub fn queue_if_delayed(&self) -> Option<impl Future<Output = QueuePlace> + Send + use<S>> {
+        let partition = self.context.partitions.get(self.context.tp)?;
+        if !partition.delays_writes() && partition.append_queue().is_empty() {
+            return None;
+        }
+        let place = partition.append_queue().enter();
+        Some(async move {
+            place.turn().await;
+            while partition.delays_writes() {
+                time::sleep(STALL_POLL_INTERVAL).await;
+            }
+            place
+        })
     }
 
     /// Returns whether the shard is known to be loading. A stalled disk causes `COORDINATOR_LOAD_IN_PROGRESS` too.

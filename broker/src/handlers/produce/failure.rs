@@ -26,10 +26,6 @@ pub(super) enum BatchFailure {
     ValidationAborted,
     /// The validation had no thread by the request's timeout. The producer's next batch may be in another size class.
     ValidationTimedOut,
-    /// The replica had been stalled for so long that the append was not tried.
-    Stalled,
-    /// The append has not returned, and may still take effect.
-    AppendHangs,
     /// The append had not returned when its disk timed out.
     DiskTimedOut,
     /// The leader has not started its next leader epoch in time.
@@ -56,8 +52,7 @@ impl BatchFailure {
         match self {
             Self::Invalid(error) => Rejection::Batch(error),
             Self::ValidationAborted => Rejection::Code(ErrorCode::UnknownServerError),
-            Self::ValidationTimedOut | Self::AppendHangs => Rejection::Code(ErrorCode::RequestTimedOut),
-            Self::Stalled => Rejection::Append(AppendRejection::Stalled.into()),
+            Self::ValidationTimedOut => Rejection::Code(ErrorCode::RequestTimedOut),
             Self::DiskTimedOut => Rejection::Code(ErrorCode::KafkaStorageError),
             Self::NextEpochTimedOut => Rejection::Append(AppendRejection::NotLeader.into()),
             Self::Append(error) => Rejection::Append(error),
@@ -70,13 +65,8 @@ impl BatchFailure {
     fn expect_retry(&self, partition: &Partition, header: &BatchHeader) {
         let (has_waited_in_vain, response) = match self {
             Self::Invalid(_) | Self::ValidationAborted => (false, None),
-            Self::ValidationTimedOut | Self::Stalled | Self::AppendHangs | Self::DiskTimedOut => (true, None),
+            Self::ValidationTimedOut | Self::DiskTimedOut => (true, None),
             Self::NextEpochTimedOut => (true, Some(ErrorCode::NotLeaderOrFollower)),
-            Self::Append(AppendError::Rejected(AppendRejection::Stalled | AppendRejection::Frozen))
-                if !header.is_transactional() =>
-            {
-                (true, None)
-            }
             Self::Append(error) => (false, Some(error.error_code())),
             Self::Unverified(code, _) => (false, Some(*code)),
         };
@@ -131,12 +121,8 @@ mod tests {
         let cases = [
             (BatchFailure::ValidationAborted, false, false),
             (BatchFailure::ValidationTimedOut, true, true),
-            (BatchFailure::Stalled, true, true),
-            (BatchFailure::AppendHangs, true, true),
             (BatchFailure::DiskTimedOut, true, true),
             (BatchFailure::NextEpochTimedOut, true, true),
-            (rejected(AppendRejection::Stalled), true, true),
-            (rejected(AppendRejection::Frozen), true, true),
             (rejected(AppendRejection::NotLeader), false, true),
             (rejected(AppendRejection::Mirror), false, false),
             (unverified(ErrorCode::NotEnoughReplicas), false, true),

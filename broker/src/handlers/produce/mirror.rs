@@ -14,11 +14,18 @@ use crate::handlers::{
     context::{HandlerResult, RequestContext},
     locate,
 };
-use crate::partition::{Partition, acknowledgement::Acks, replica::appending::LogAppendResult};
+use crate::partition::{
+    Partition, Replica,
+    acknowledgement::Acks,
+    replica::appending::{AppendError, LogAppendResult},
+};
 use bytes::{Bytes, BytesMut};
 use metadata::image::Image;
 use protocol::{
-    error_code::ErrorCode, ids::PartitionIndex, messages::ProduceRequest, record_batch::mirroring::validate_mirrored,
+    error_code::ErrorCode,
+    ids::PartitionIndex,
+    messages::ProduceRequest,
+    record_batch::{BatchHeader, mirroring::validate_mirrored},
 };
 use runtime::{
     task,
@@ -104,14 +111,31 @@ impl MirrorAppend {
         let first = headers[0];
         let isolated_from = self.services.partitions.has_several_directories().then_some(&*replica);
         let partition = replica.clone();
-        let append =
-            async move { partition.append_when_ready(|leader| leader.append_mirrored(&mut bytes, &headers)).await };
+        let append = async move { append_all(&partition, &mut bytes, &headers).await };
         match isolate(isolated_from, append).await {
             // A copier's batches name their offsets, so none can overtake a retry.
             Ok(appended) => appended.map_err(Rejection::Append),
             Err(failure) => Err(failure.reject(&replica, Some(&first))),
         }
     }
+}
+
+/// Appends the batches. If the log delays some of them, the next attempt starts after those that it has taken.
+async fn append_all(
+    partition: &Partition,
+    bytes: &mut [u8],
+    headers: &[BatchHeader],
+) -> Result<LogAppendResult, AppendError> {
+    let mut taken = 0;
+    let append = |leader: &mut Replica| {
+        let taken_bytes: usize = headers[..taken].iter().map(BatchHeader::size).sum();
+        let appended = leader.append_mirrored(&mut bytes[taken_bytes..], &headers[taken..]);
+        if appended.as_ref().is_err_and(AppendError::is_delay) {
+            taken = headers.partition_point(|header| header.base_offset < leader.state().log_end_offset());
+        }
+        appended
+    };
+    partition.append_when_ready(append).await
 }
 
 fn describe_end(

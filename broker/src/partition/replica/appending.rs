@@ -6,10 +6,10 @@
 
 use super::delayed_produce::DelayedProduce;
 use super::flushing::PendingFlush;
-use super::stalls::STALL_WAIT_MAX;
+use super::stalls::STALL_POLL_INTERVAL;
 use super::{Partition, Replica};
 use crate::clock::{monotonic_now, wall_now};
-use crate::event::{DirectoryAction, ReplicaEvent};
+use crate::event::ReplicaEvent;
 use crate::partition::acknowledgement::{AckDecision, Acks, CommitStatus};
 use crate::partition::rejection::AppendRejection;
 use protocol::error_code::ErrorCode;
@@ -17,11 +17,15 @@ use protocol::ids::{LeaderEpoch, Offset, WallMillis};
 use protocol::record_batch::BatchHeader;
 use protocol::transaction::TransactionVersion;
 use runtime::disk::Stalled;
-use runtime::{mutant, observe, reachable, sometimes, time};
-use storage::producer_state::AppendSource;
+use runtime::{mutant, observe, sometimes, time};
+use std::time::Duration;
+use storage::{LogError, producer_state::AppendSource};
 
 /// The source of batches outside transactions, whose rules do not depend on the transaction version.
 pub(super) const NOT_TRANSACTIONAL: AppendSource = AppendSource::Client(TransactionVersion::V0);
+
+/// For how long an append waits for an election that the broker knows of, but has not applied to a replica that answers.
+const ELECTION_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The reason why a leader append failed. For every variant but `Log`, the records are not in the log and never will
 /// be.
@@ -42,6 +46,14 @@ impl AppendError {
             Self::Rejected(rejection) => rejection.error_code(),
             Self::Log(error) => error.error_code(),
         }
+    }
+
+    /// Returns whether the log only waits for a disk: for the swap at the end of a move or a repair, or for a sync.
+    #[mutant("move-rejects-produce", is_frozen => false)]
+    pub fn is_delay(&self) -> bool {
+        let is_frozen = matches!(self, Self::Rejected(AppendRejection::Frozen));
+        let awaits_sync = matches!(self, Self::Log(storage::AppendError::Log(LogError::SyncPending { .. })));
+        is_frozen || awaits_sync
     }
 }
 
@@ -79,58 +91,82 @@ pub enum EpochWait {
     Leads,
     /// The replica is not elected, or is offline.
     NotElected,
-    /// The epoch takes too long to become durable, or the replica is stalled. It may lead soon.
+    /// The election waits for something other than the disk. The replica may lead soon.
     TimedOut,
 }
 
 impl Partition {
-    /// Waits while a leader makes its next leader epoch durable. In Kafka an append waits for the lock of
-    /// `Partition.makeLeader`.
+    /// Waits while an elected replica makes its leader epoch durable, for as long as the disk takes. In Kafka an append
+    /// waits for the lock of `Partition.makeLeader`.
     pub async fn wait_for_next_epoch(&self) -> EpochWait {
+        let mut answers_since = time::now();
         loop {
             let flush_ended = self.shared.flush_ended.notified();
-            let wait = match self.lock_unless_stalled() {
-                Ok(replica) if replica.state.is_leader() => return EpochWait::Leads,
-                Ok(replica) if replica.state.is_elected() => replica.activity.epoch_wait(monotonic_now()),
-                Ok(_) | Err(Stalled::Permanent) => return EpochWait::NotElected,
-                Err(Stalled::Temporary) => None,
+            let outcome = match self.lock_unless_stalled() {
+                Ok(replica) => replica.end_of_epoch_wait(answers_since.elapsed()),
+                Err(Stalled::Permanent) => Some(EpochWait::NotElected),
+                Err(Stalled::Temporary) => {
+                    answers_since = time::now();
+                    None
+                }
             };
-            let Some(wait) = wait else { return EpochWait::TimedOut };
-            if time::timeout(wait, flush_ended).await.is_err() {
-                return EpochWait::TimedOut;
+            if let Some(outcome) = outcome {
+                return outcome;
             }
+            let _ = time::timeout(STALL_POLL_INTERVAL, flush_ended).await;
         }
     }
 
-    /// Calls `append` with the locked replica, after the earlier appends and the readers' turn. If it finds the log
-    /// frozen, it is called again after the swap (`Partition.maybeReplaceCurrentWithFutureReplica`).
+    /// Calls `append` with the locked replica, after the earlier appends and the readers' turn. While its error
+    /// [is a delay](AppendError::is_delay), calls it again (`Partition.maybeReplaceCurrentWithFutureReplica`). Only the
+    /// failure of the log directory limits the wait.
     ///
     /// # Errors
-    /// `Stalled` if a stall has lasted for [`STALL_WAIT_MAX`]. Otherwise those of `append`, which include `Frozen` only
-    /// if the swap has stalled.
+    /// `Offline` if the lock is lost, and the other errors of `append`.
     pub async fn append_when_ready(
         &self,
         mut append: impl FnMut(&mut Replica) -> Result<LogAppendResult, AppendError>,
     ) -> Result<LogAppendResult, AppendError> {
-        match self.replica.write(STALL_WAIT_MAX, &mut append).await {
-            Ok(Err(AppendError::Rejected(AppendRejection::Frozen))) => {}
-            Ok(appended) => return appended,
-            Err(stalled) => {
-                reachable!("produce is rejected because the disk is stalled");
-                return Err(stalled.into());
+        loop {
+            match self.replica.write(&mut append).await? {
+                // Boxed, so that other appends do not allocate room for this future.
+                Err(error) if error.is_delay() => Box::pin(self.wait_for_log()).await,
+                appended => return appended,
             }
         }
-        // Boxed, so that other appends do not allocate room for this future.
-        Box::pin(self.wait_until_unfrozen()).await?;
-        let appended = append(&mut *self.lock_unless_stalled()?);
-        if matches!(appended, Err(AppendError::Rejected(AppendRejection::Frozen))) {
-            DirectoryAction::ProduceRejected.emit(self.id);
+    }
+
+    /// Waits until a log that has delayed an append may have changed. The timer covers a change just before the call.
+    async fn wait_for_log(&self) {
+        runtime::select! {
+            () = self.shared.unfrozen.notified() => {}
+            () = self.shared.flush_ended.notified() => {}
+            () = time::sleep(STALL_POLL_INTERVAL) => {}
         }
-        appended
     }
 }
 
 impl Replica {
+    /// Returns how an append's wait for the leader epoch ends, or `None` if it goes on. The replica has not been stalled
+    /// for `answers_for`.
+    fn end_of_epoch_wait(&self, answers_for: Duration) -> Option<EpochWait> {
+        if self.state.is_leader() {
+            return Some(EpochWait::Leads);
+        }
+        if self.state.is_elected() {
+            let waits_for_store = self.holds_election() && self.activity.epoch_wait(monotonic_now()).is_none();
+            return waits_for_store.then_some(EpochWait::TimedOut);
+        }
+
+        // A stalled replica gets its metadata only after the stall, and the appends that have waited may come first.
+        let image = self.context.image.get();
+        let has_election_ahead = image.partition(self.id).is_some_and(|state| {
+            state.leader == Some(self.context.local) && state.leader_epoch > self.state.leader_epoch()
+        });
+        let waits = has_election_ahead && !self.is_offline() && answers_for < ELECTION_WAIT_MAX;
+        (!waits).then_some(EpochWait::NotElected)
+    }
+
     /// Checks that the leader has the state of a client's producer, or room for it.
     #[mutant("unlimited-producer-ids", limit.is_reached(producers) => false)]
     #[mutant("limit-rejects-known-producer", is_known => false)]

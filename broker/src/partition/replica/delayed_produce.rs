@@ -1,6 +1,5 @@
 //! The request's end of a produce that waits in the [purgatory](crate::partition::purgatory).
 
-use super::stalls::STALL_WAIT_MAX;
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use crate::partition::acknowledgement::{AckError, CommitStatus};
@@ -23,8 +22,8 @@ pub struct DelayedProduce {
 }
 
 impl DelayedProduce {
-    /// Waits until the batch is committed or the deadline passes. It times out early if the replica stalls for seconds,
-    /// because followers cannot fetch the batch, and the responses behind it may be for other disks.
+    /// Waits until the batch is committed or the deadline passes. It also ends if the disk times out, because a
+    /// blocked call may then keep the purgatory out of reach.
     ///
     /// # Errors
     /// See [`AckError`].
@@ -43,7 +42,7 @@ impl DelayedProduce {
         let committed = async {
             runtime::select! {
                 result = self.wait() => result,
-                () = partition.unresponsive(STALL_WAIT_MAX) => Err(AckError::TimedOut),
+                () = partition.disk_timed_out() => Err(AckError::Offline),
             }
         };
         let outcome = time::timeout_at(deadline, committed).await;

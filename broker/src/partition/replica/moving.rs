@@ -6,7 +6,7 @@
 //!
 //! | Writer | While the log is frozen |
 //! |---|---|
-//! | A Produce request, a mirror's copier, a dead letter | Waits in [`Partition::append_when_ready`] |
+//! | A Produce request, a mirror's copier, a dead letter | Waits in [`Partition::append_when_ready`], without a limit |
 //! | A request to a group or transaction coordinator; any coordinator's timer | Waits in [`Partition::wait_for_swap`] |
 //! | A marker, the end of a transaction, a write of share state, a fetcher | Fails, and the broker retries |
 //! | An administrator's marker | Fails with a retriable error |
@@ -19,14 +19,11 @@ use crate::partition::activity::{LogGeneration, Repair};
 use crate::partition::state::ReplicaRole;
 use protocol::ids::Offset;
 use protocol::internal::LogDescription;
-use runtime::disk::Stalled;
-use runtime::{mutant, rand, reachable, time};
+use runtime::{rand, reachable, time};
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use storage::{Log, LogConfig, LogError, StrayKind, directory, inspection::Rewrite};
 
-/// How long an append waits for a frozen log. A stalled target disk must not block the producer's connection for ever.
-const FROZEN_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long a coordinator waits, from the start of a freeze: the default `offsets.commit.timeout.ms`. After that, a
 /// stalled target disk no longer delays the heartbeats that write nothing.
 const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -178,16 +175,6 @@ impl Replica {
 }
 
 impl Partition {
-    #[mutant("move-rejects-produce", is_frozen => false)]
-    pub(super) async fn wait_until_unfrozen(&self) -> Result<(), Stalled> {
-        let unfrozen = self.shared.unfrozen.notified();
-        let is_frozen = !self.lock_unless_stalled()?.activity.may_modify();
-        if is_frozen {
-            let _ = time::timeout(FROZEN_WAIT_MAX, unfrozen).await;
-        }
-        Ok(())
-    }
-
     /// Returns how much longer a coordinator should wait for the swap, or `None` if the log is not frozen or the swap
     /// has stalled. It takes no lock.
     pub fn swap_wait(&self) -> Option<Duration> {

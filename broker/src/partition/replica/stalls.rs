@@ -2,10 +2,10 @@
 //!
 //! Acquiring the lock then fails, and the caller decides what that means for its work:
 //!
-//! | Error | A request | Background work |
-//! |---|---|---|
-//! | [`Stalled::Temporary`] | skips the replica, or gets a retriable error | tries again later |
-//! | [`Stalled::Permanent`] | gets the error of an offline replica | ends, because the log directory has failed |
+//! | Error | A Produce request | Another request | Background work |
+//! |---|---|---|---|
+//! | [`Stalled::Temporary`] | waits | skips the replica, or gets a retriable error | tries again later |
+//! | [`Stalled::Permanent`] | fails as on an offline replica | the same | ends, because the log directory has failed |
 //!
 //! `base/runtime/src/disk/lock.rs` says when a lock is stalled, and `broker/src/replica_manager/monitoring.rs` describes
 //! the whole mechanism.
@@ -13,15 +13,17 @@
 use super::{Partition, Replica};
 use crate::clock::monotonic_now;
 use crate::partition::acknowledgement::AckError;
+use crate::partition::append_queue::AppendQueue;
 use crate::partition::rejection::{AppendRejection, DeleteRecordsError};
 use protocol::error_code::ErrorCode;
 use protocol::record_batch::BatchHeader;
 use protocol::transaction::ProducerIdAndEpoch;
 use runtime::disk::{Disk, Stalled};
-use runtime::time;
+use runtime::{mutant, time};
+use std::sync::Arc;
 use std::time::Duration;
 
-/// The age of a stall up to which appends wait for its end. Later requests on their connections wait too.
+/// For how long work that also serves other log directories waits for one that does not answer.
 pub const STALL_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The interval at which work that skipped a stalled replica tries again.
@@ -73,9 +75,20 @@ impl Partition {
         self.replica.stalled_for().is_none() && !self.replica.has_timed_out() && !self.replica.is_lost()
     }
 
-    /// Waits until the replica has been stalled for `patience`, or its disk has timed out.
-    pub async fn unresponsive(&self, patience: Duration) {
-        self.replica.unresponsive(patience).await;
+    /// Returns the places of the batches that wait for a slow disk.
+    pub fn append_queue(&self) -> &Arc<AppendQueue> {
+        &self.append_queue
+    }
+
+    /// Returns whether a call on the disk holds up the replica, so that a write would wait for an unknown time.
+    pub fn delays_writes(&self) -> bool {
+        self.replica.stalled_for().is_some()
+    }
+
+    /// Waits until the replica's disk has timed out.
+    #[mutant("slow-disk-rejects-produce", false => self.is_stalled())]
+    pub async fn disk_timed_out(&self) {
+        self.disk().timed_out_or(|| false).await;
     }
 
     /// Returns whether the replica has been stalled for so long that a request should fail rather than block.
@@ -96,11 +109,6 @@ impl Partition {
             // The lowest producer id is the oldest.
             batches.pop_first();
         }
-    }
-
-    /// Returns whether the replica has been stalled for [`STALL_WAIT_MAX`], so that appends no longer wait.
-    pub fn rejects_appends(&self) -> bool {
-        self.replica.stalled_for() >= Some(STALL_WAIT_MAX)
     }
 
     /// Awaits work on the disk's threads, and returns `None` if the disk or that work stalls first.

@@ -346,10 +346,8 @@ fn append_waits_while_log_is_frozen() {
         let origin = partition.locked().move_source().unwrap();
         let frozen = partition.locked().freeze(&origin).unwrap();
         let append = || partition.append_when_ready(|replica| append_to(replica, b"value"));
-        let stalled = append().await.expect_err("the wait is limited");
-        assert_eq!(stalled.error_code(), ErrorCode::KafkaStorageError);
         let swap = async {
-            settle().await;
+            time::sleep(Duration::from_secs(25)).await;
             drop(frozen);
         };
         let (appended, ()) = futures_util::future::join(append(), swap).await;

@@ -4,7 +4,7 @@ use crate::schedules::{TimePasses, explore, millis};
 use shuttle::future::block_on;
 use std::{
     thread,
-    time::{self, Duration},
+    time,
 };
 use subjects::{
     disk::{Disk, DiskLock, Patience, Stalled},
@@ -17,15 +17,15 @@ fn new_lock<T: Default>() -> DiskLock<T> {
     DiskLock::new(LockRank::Partition, Disk::default(), T::default())
 }
 
-fn append(log: &DiskLock<Vec<u32>>, record: u32, stall_max: Duration) -> Result<(), Stalled> {
-    block_on(log.write(stall_max, |records| records.push(record)))
+fn append(log: &DiskLock<Vec<u32>>, record: u32) -> Result<(), Stalled> {
+    block_on(log.write(|records| records.push(record)))
 }
 
 fn assert_lost(log: &DiskLock<Vec<u32>>) {
     for patience in PATIENCES {
         assert_eq!(log.lock(patience).err(), Some(Stalled::Permanent), "{patience:?}");
     }
-    assert_eq!(append(log, 0, Duration::ZERO), Err(Stalled::Permanent));
+    assert_eq!(append(log, 0), Err(Stalled::Permanent));
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn write_runs_its_work_once_if_it_succeeds_and_otherwise_not_at_all() {
             for _ in 0..3 {
                 scope.spawn(|| {
                     let mut runs = 0;
-                    let result = block_on(lock.write(Duration::ZERO, |()| {
+                    let result = block_on(lock.write(|()| {
                         runs += 1;
                         thread::sleep(millis(10));
                     }));
@@ -124,7 +124,7 @@ fn queued_writers_run_in_order_as_soon_as_slow_hold_ends() {
             let _held = log.lock(Patience::UntilLost).unwrap();
             for record in 1..=3 {
                 thread::sleep(millis(10));
-                scope.spawn(move || append(log, record, Duration::MAX).unwrap());
+                scope.spawn(move || append(log, record).unwrap());
             }
             // The hold ends just as the first writer has waited for 50 ms, and looks at the lock again.
             thread::sleep(millis(30));
@@ -135,19 +135,18 @@ fn queued_writers_run_in_order_as_soon_as_slow_hold_ends() {
 }
 
 #[test]
-fn writer_that_gives_up_as_stall_ends_does_not_overtake_queue() {
+fn writers_wait_in_order_for_end_of_stall() {
     explore(TimePasses::WhenAllWait, || {
         let log = new_lock();
         thread::scope(|scope| {
             let _held = log.lock(Patience::UntilLost).unwrap();
-            thread::sleep(millis(740));
-            scope.spawn(|| append(&log, 1, Duration::MAX).unwrap());
-            thread::sleep(millis(10));
-            scope.spawn(|| append(&log, 2, Duration::ZERO));
-            // The hold ends just as it becomes a stall, and as the disk's monitor wakes the second writer.
+            thread::sleep(millis(990));
+            scope.spawn(|| append(&log, 1).unwrap());
+            thread::sleep(millis(20));
+            scope.spawn(|| append(&log, 2).unwrap());
             thread::sleep(millis(250));
         });
-        assert_eq!(log.lock(Patience::UntilLost).unwrap()[0], 1);
+        assert_eq!(*log.lock(Patience::UntilLost).unwrap(), [1, 2]);
     });
 }
 
@@ -176,7 +175,7 @@ fn release_hook_sees_each_change_before_next_holder() {
         thread::scope(|scope| {
             scope.spawn(|| versions.lock(Patience::UntilLost).unwrap().change());
             scope.spawn(|| versions.lock_to_write(Patience::UntilLost).unwrap().change());
-            block_on(versions.write(Duration::MAX, Versions::change)).unwrap();
+            block_on(versions.write(Versions::change)).unwrap();
         });
         assert_eq!(versions.lock(Patience::UntilLost).unwrap().published, 3);
     });

@@ -9,6 +9,7 @@ use super::{
 use protocol::{
     compression::Compression,
     error_code::ErrorCode,
+    frame::encode_request,
     ids::{ProducerEpoch, ProducerId, Sequence, WallMillis},
     messages::{
         GroupId, MetadataRequest, ProduceRequest, ShareFetchRequest, StrBytes,
@@ -19,7 +20,7 @@ use protocol::{
     record_batch::BatchBuilder,
 };
 use rustix::process::{Pid, Signal, kill_process};
-use std::{fs, net::TcpStream, thread, time::Duration};
+use std::{fs, io::Write, net::TcpStream, thread, time::Duration};
 
 /// A library that blocks the writes to the directory `second` while the file `hang` exists.
 const LIBRARY: &str = r#"
@@ -41,15 +42,20 @@ const SETUP: &str = r#"cc -shared -fPIC hang.c -o hang.so && rm -r data && sed -
 printf 'log.dirs=%s/first,%s/second\ngregor.log.dir.io.timeout.ms=5000\n' "$PWD" "$PWD" >> server.properties &&
 "$0" storage format -c server.properties --cluster-id MkU3OEVBNTcwNTJENDM2Qg && export LD_PRELOAD="$PWD/hang.so""#;
 
-/// Writes a record to each of these partitions of `orders` in one request, and returns their error codes.
-fn produce(stream: &mut TcpStream, partitions: &[i32]) -> Vec<ErrorCode> {
+/// Returns a request with a record for each of these partitions of `orders`.
+fn produce_request(partitions: &[i32], value: &str) -> ProduceRequest {
     let mut batch = BatchBuilder::new(Compression::None);
-    batch.push(WallMillis(runtime::time::wall_now()), None, Some(b"a"), &[]);
+    batch.push(WallMillis(runtime::time::wall_now()), None, Some(value.as_bytes()), &[]);
     let records = batch.finish(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
     let data = |index: &i32| PartitionProduceData::default().with_index(*index).with_records(Some(records.clone()));
     let topic = TopicProduceData::default().with_name(topic_name("orders"));
     let topics = vec![topic.with_partition_data(partitions.iter().map(data).collect())];
-    let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(20_000).with_topic_data(topics);
+    ProduceRequest::default().with_acks(-1).with_timeout_ms(20_000).with_topic_data(topics)
+}
+
+/// Writes a record to each of these partitions of `orders` in one request, and returns their error codes.
+fn produce(stream: &mut TcpStream, partitions: &[i32]) -> Vec<ErrorCode> {
+    let request = produce_request(partitions, "a");
     let response = send_request(stream, "hung-disk", 9, &request).expect("the node responds");
     response.responses[0].partition_responses.iter().map(|result| ErrorCode::from_wire(result.error_code)).collect()
 }
@@ -99,7 +105,8 @@ fn node_serves_healthy_directory_and_stops_when_writes_to_another_hang() {
             });
         }
     });
-    assert_eq!(produce(&mut stream, &[hung, healthy]), [ErrorCode::KafkaStorageError, ErrorCode::None]);
+    let errors = produce(&mut stream, &[hung, healthy]);
+    assert!(errors[0].is_retriable() && errors[1] == ErrorCode::None, "{errors:?}");
     assert!(http_get(nodes.base_port + 552, "/metrics").contains("kafka_log_log_size"));
     eventually("the hung partition has no leader", || {
         let request = MetadataRequest::default().with_topics(None);
@@ -118,6 +125,33 @@ fn node_serves_healthy_directory_and_stops_when_writes_to_another_hang() {
     eventually("the node exits", || node.0.try_wait().expect("the status is available").is_some());
     let is_clean = |directory: &str| folder.join(directory).join(".kafka_cleanshutdown").exists();
     assert!(is_clean("first") && !is_clean("second"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD and procfs")]
+fn node_delays_writes_to_paused_directory_and_goes_on_with_same_connection() {
+    let nodes = TestCluster::start("paused-disk", 1);
+    let folder = nodes.folder.join("node-1");
+    fs::write(folder.join("hang.c"), LIBRARY).expect("the source is written");
+    let _node = restart_after(&nodes, &SETUP.replace("timeout.ms=5000", "timeout.ms=600000"));
+    nodes.ok("topic create orders -p 2");
+    let mut stream = connect(nodes.base_port);
+    eventually("both partitions accept records", || produce(&mut stream, &[0, 1]) == [ErrorCode::None; 2]);
+    let (paused, healthy) = if folder.join("second/orders-0").exists() { (0, 1) } else { (1, 0) };
+    let values = |index| nodes.ok(&format!("consume orders --partition {index} --from-beginning --exit"));
+    let has_all = |index| values(index).ends_with(&String::from_iter((0..50).map(|number| format!("{number}\n"))));
+
+    fs::write(folder.join("hang"), "").expect("the file is created");
+    for number in 0..50 {
+        let request = produce_request(&[paused, healthy], &number.to_string()).with_acks(0);
+        let frame = encode_request(number, Some("paused-disk"), 9, &request).expect("the request is valid");
+        stream.write_all(&frame).expect("the request is sent");
+    }
+    drop(stream);
+    eventually("the healthy partition has its records", || has_all(healthy));
+
+    fs::remove_file(folder.join("hang")).expect("the file is removed");
+    eventually("the paused partition has its records", || has_all(paused));
 }
 
 #[test]

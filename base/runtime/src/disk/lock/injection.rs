@@ -72,7 +72,7 @@ impl<T> DiskLock<T> {
                 self.is_lost.store(true, SeqCst);
             }
         } else if self.injected.stalled_for(&disk).is_some() {
-            // On a real disk, the monitor does this for the callers of `unresponsive`.
+            // On a real disk, the monitor does this for the callers of `timed_out_or`.
             faulty.changed().notify_waiters();
         } else if patience != Patience::UntilLost
             && self.injected.may_stall_again()

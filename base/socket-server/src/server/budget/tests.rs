@@ -144,3 +144,35 @@ fn request_that_never_fits_evicts_stalled_holder_of_overdraft_although_usage_is_
         time::timeout(Duration::from_secs(60), both).await.expect("the overdraft is passed on");
     });
 }
+
+#[test]
+fn queued_writes_stop_their_own_connection_first_and_take_no_room_from_other_requests() {
+    let budget = budget();
+    let room = || [0, MIB, 16 * MIB].map(|own_bytes| budget.has_room_to_queue(own_bytes));
+    let first = budget.queue(20 * MIB);
+    assert_eq!(room(), [true, true, false]);
+    let second = budget.queue(50 * MIB);
+    assert_eq!(room(), [true, false, false]);
+    let third = budget.queue(60 * MIB);
+    assert_eq!(room(), [false; 3]);
+    assert!(budget.fits(demand(100 * MIB)));
+    drop((first, second, third));
+    assert_eq!(budget.queued_bytes(), 0);
+}
+
+#[test]
+fn waiting_request_evicts_no_connection_that_slow_disk_keeps_waiting() {
+    runtime::task::block_on_real(async {
+        let budget = budget();
+        let stalled = |waiting_for| {
+            let share = holding(&budget, 100 * MIB, waiting_for);
+            share.holder.holding.lock().as_mut().unwrap().stalls_at = Instant::from_nanos(0);
+            share
+        };
+        let shares = [WaitingFor::Node, WaitingFor::Peer, WaitingFor::Peer].map(stalled);
+        let _queued = budget.queue(MIB);
+        shares[2].begin_write();
+        budget.evict_stalled(demand(MIB), u64::MAX);
+        assert_eq!(shares.each_ref().map(is_evicted), [false, true, false]);
+    });
+}

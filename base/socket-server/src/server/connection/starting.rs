@@ -17,7 +17,7 @@ use bytes::BytesMut;
 use futures_util::FutureExt;
 use metadata::image::SecurityImage;
 use protocol::{
-    api::{ENVELOPE, PRODUCE, Plane},
+    api::{ApiKey, ENVELOPE, PRODUCE, Plane},
     cost::RequestCost,
     frame::{FrameError, LENGTH_BYTES, RequestHead, encode_unsupported_api_versions, parse_request_head, peek_api_key},
 };
@@ -29,6 +29,8 @@ use std::{
 
 /// A request with a larger estimate lists thousands of groups or partitions, and takes milliseconds.
 const EXPENSIVE_BYTES: usize = 2 << 20;
+/// The memory of the task of a write that waits for a slow disk, which is most of what a small one holds.
+const QUEUED_TASK_BYTES: usize = 4 << 10;
 
 /// A complete request that has not started.
 pub(super) struct ReceivedRequest {
@@ -45,6 +47,10 @@ pub(super) struct RunningRequest {
 }
 
 impl ReceivedRequest {
+    pub(super) fn api_key(&self) -> ApiKey {
+        self.head.api_key
+    }
+
     /// The frame is in memory already, and handling a Produce is what frees it. Only the rest needs room.
     pub(super) fn demand(&self) -> Demand {
         let RequestCost { frame_bytes, working_bytes: extra_bytes } = self.cost;
@@ -63,7 +69,7 @@ impl ServerConnection {
     pub(super) async fn start_requests(&mut self) {
         loop {
             self.is_muted = self.info.muted_until().is_some();
-            if !self.accepts_requests() {
+            if !self.accepts_requests() || self.waits_for_disk() {
                 break;
             }
             match self.start_next().await {
@@ -152,14 +158,23 @@ impl ServerConnection {
         let context = RequestContext::new(self.info.clone(), &head, self.client_id.clone(), request.deadline, security);
         let context = RequestContext { quotas: self.quotas(&context.security), ..context };
         let handler = &self.shared.options.handler;
+        let is_write = head.api_key == PRODUCE;
+        if is_write {
+            self.share.begin_write();
+        }
         let reported = event::report_arrival(&self.info, &head);
         // A follower's fetches are this large by nature. Raft's messages and heartbeats never are.
-        let mut outcome = if cost.working_bytes > EXPENSIVE_BYTES && self.info.plane != Plane::InterBroker {
+        let handled = if cost.working_bytes > EXPENSIVE_BYTES && self.info.plane != Plane::InterBroker {
             let work = Box::pin(handle_expensive(handler.clone(), context, head));
-            HandlerResult::Running(Box::pin(task::in_long_steps(work)))
+            Ok(HandlerResult::Running(Box::pin(task::in_long_steps(work))))
         } else {
-            handler.handle(context, head).inspect_err(|_| event::report_malformed(reported))?
+            handler.handle(context, head)
         };
+        if is_write {
+            self.active = time::now();
+            self.share.end_write(self.active);
+        }
+        let mut outcome = handled.inspect_err(|_| event::report_malformed(reported))?;
         if let Some(id) = reported {
             outcome = event::report_outcome(id, outcome);
         }
@@ -168,6 +183,10 @@ impl ServerConnection {
             && task::run_isolated_work().await
         {
             outcome = work.as_mut().now_or_never().unwrap_or(outcome);
+        }
+        // An isolated append would be lost if the connection closed before it has started.
+        if matches!(outcome, HandlerResult::Queued(_)) {
+            task::run_isolated_work().await;
         }
         let working_bytes = cost.working_bytes.min(self.share.budget().working_bytes_max());
         self.push_outcome(request, RequestCost { working_bytes, ..cost }, outcome);
@@ -234,6 +253,11 @@ impl ServerConnection {
             HandlerResult::Running(work) => {
                 self.running = Some(RunningRequest { task: task::spawn("request-handler", work), request, cost });
                 return;
+            }
+            HandlerResult::Queued(write) => {
+                let charge = self.share.budget().queue(total_bytes + QUEUED_TASK_BYTES);
+                let Some(response) = self.queued.push(write, charge) else { return };
+                (response, Pipelining::Queued, cost.working_bytes)
             }
         };
         self.responses.push_waiting(request, response, pipelining, bytes);

@@ -10,17 +10,19 @@
 //! | [`topic_rules`] | Does the topic's configuration admit a batch, and in which form is it stored? |
 //! | [`produce`] | Is a batch appended, a duplicate, or rejected? |
 //! | [`retries`] | Which batches must wait for the retry of an earlier one? |
+//! | [`slow_disks`] | Must a batch wait for its disk, and in which order? |
 //! | [`markers`] | The same for a transaction marker |
 //! | [`verifications`] | May a batch get the refusal of its transaction coordinator? |
 //! | [`describe`] | Is the state right that a replica reports, or has when it becomes the leader or has rewritten it? |
 //!
-//! A batch is judged when it is appended, and again at its response. With `acks=0` there is only the former.
+//! A batch is judged when it is appended, and again at its response. With `acks=0` that is when its request ends.
 //! The requests of a mirror's copier are left to `mirrors_match_source` and `mirrors_have_one_writer`.
 
 mod describe;
 mod markers;
 mod produce;
 mod retries;
+mod slow_disks;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -48,7 +50,13 @@ pub const INVARIANT: Invariant = Invariant {
     description: "a leader appends, deduplicates or rejects each batch and marker as its log and its topic's configs require",
     // The ledger does not know the configs of a broker whose metadata was rolled back.
     needs: &[Guarantee::MetadataHistory],
-    ..Invariant::model::<AppendModel>(&[EventKind::Handler, EventKind::Log, EventKind::Replica, EventKind::Files])
+    ..Invariant::model::<AppendModel>(&[
+        EventKind::Handler,
+        EventKind::Log,
+        EventKind::Replica,
+        EventKind::Files,
+        EventKind::Simulator,
+    ])
 };
 
 /// The errors that leave open whether the batch is in the log. `errors_are_justified` judges those of well-behaved
@@ -91,6 +99,7 @@ struct AppendModel {
     retries: retries::Retries,
     decisions: markers::AppendedDecisions,
     refusals: verifications::Refusals,
+    slow_disks: slow_disks::SlowDisks,
 }
 
 /// The batches or the markers of one request, in the order of its response.
@@ -145,6 +154,10 @@ impl ReferenceModel for AppendModel {
                 let verdict = self.judge_new_leader(ledger, (broker, *partition), producers);
                 verdict.map_err(|what| failure!(Replica(broker, *partition), "{partition}: new leader {broker} {what}"))
             }
+            AnyEvent::Simulator(event) => {
+                self.slow_disks.observe(ledger, event);
+                Ok(())
+            }
             AnyEvent::Inspection(Inspection::RewrittenLog { in_use: Some(tp), state, log }) => {
                 let verdict = self.judge_rewritten(ledger, observed.at, (broker, *tp), state, log);
                 verdict.map_err(|what| {
@@ -162,6 +175,7 @@ impl ReferenceModel for AppendModel {
         self.refusals.note_response(ledger, request);
         self.expect_retries(ledger, request, &pending.batches);
         produce::judge_response(ledger, request, &pending.batches, &self.refusals)?;
+        produce::judge_waits(ledger, request, &pending.batches, &self.slow_disks)?;
         markers::judge_response(request, &pending.markers).map_err(|what| failure!(Node(request.node), "{what}"))?;
         self.judge_description(ledger, request)
     }
@@ -182,7 +196,8 @@ impl AppendModel {
             Some((request, pending)) if request.is(&[api::WRITE_TXN_MARKERS]) && batch.marker().is_some() => {
                 self.marker_appended(ledger, replica, batch, &mut pending.markers)
             }
-            Some((_, pending)) if !ledger.metadata.has_coordinator(replica.1) => {
+            Some((request, pending)) if !ledger.metadata.has_coordinator(replica.1) => {
+                self.slow_disks.appended(replica, request)?;
                 self.batch_appended(ledger, replica, batch, &mut pending.batches)
             }
             _ => self.judge_local_append(ledger, replica, batch),

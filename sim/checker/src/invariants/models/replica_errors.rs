@@ -30,8 +30,6 @@ fn is_steady(ledger: &Ledger, log: ServedLog<'_>, received_at: SimTime) -> bool 
     let health = &ledger.health;
     let role_changed_at = health.role_changed_at(log.broker, log.tp);
 
-    // A replica reports its role before the handlers can find it.
-    let has_new_role = received_at < role_changed_at + SECOND;
     // A log that a fault has taken offline stays so after the fault, and reports no further role.
     let may_have_failed = health.running_since(log.broker) > role_changed_at
         || ledger.availability().may_have_been_damaged(log.broker, log.tp);
@@ -40,7 +38,14 @@ fn is_steady(ledger: &Ledger, log: ServedLog<'_>, received_at: SimTime) -> bool 
         health.log_rewritten_at(log.broker, log.tp) >= received_at || !log.is_leader() && ledger.now > received_at;
     let may_be_stalled = ledger.setup.has_heavy_load;
 
-    has_published_role(ledger, log) && !(has_new_role || may_have_failed || may_be_rewritten || may_be_stalled)
+    has_kept_role(ledger, log, received_at) && !(may_have_failed || may_be_rewritten || may_be_stalled)
+}
+
+/// Returns whether the handlers have found a replica in its present role since a request arrived.
+pub(super) fn has_kept_role(ledger: &Ledger, log: ServedLog<'_>, received_at: SimTime) -> bool {
+    // A replica reports its role before the handlers can find it.
+    let has_new_role = received_at < ledger.health.role_changed_at(log.broker, log.tp) + SECOND;
+    has_published_role(ledger, log) && !has_new_role
 }
 
 /// Returns whether the broker's metadata has the replica in service, and in the role that it has last reported.

@@ -1,11 +1,10 @@
 //! Pure. A move between log directories (KIP-113) completes, whatever the load and whatever retention deletes
-//! meanwhile, and producers get no error from it.
+//! meanwhile. `appends_match_model` checks that producers get no error from it.
 //!
 //! A failing disk or a corrupt log may end a move. The deadline of a throttled move starts again whenever its broker
-//! copies a batch, because records may arrive faster than the throttle allows. A Produce request may fail only if the
-//! last step of the move has stalled.
+//! copies a batch, because records may arrive faster than the throttle allows.
 //!
-//! A stall means five seconds. A move is late after 15 seconds without any fault in the cluster, plus an allowance for
+//! A move is late after 15 seconds without any fault in the cluster, plus an allowance for
 //! the scenario's timeouts. The move of a corrupt log may take longer.
 
 use crate::{
@@ -23,18 +22,16 @@ use storage::event::LogEvent;
 
 /// How long a move may take without faults. The controller must record it, so this covers a failover.
 const MOVE_MAX: Duration = Duration::from_secs(15);
-/// How long a log must have been frozen before it rejects a Produce request.
-const STALL_MIN: Duration = Duration::from_secs(5);
 /// The number and the length of the windows in which copied bytes count against the throttle.
 const THROTTLE_WINDOWS: [BrokerKey<u64>; 2] = [
     broker_keys::ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_NUM,
     broker_keys::ALTER_LOG_DIRS_REPLICATION_QUOTA_WINDOW_SIZE_SECONDS,
 ];
 
-/// Detects moves that are given up, do not end, or fail Produce requests.
+/// Detects moves that are given up or do not end.
 pub const INVARIANT: Invariant = Invariant {
     name: "moves_complete_unnoticed",
-    description: "a move between log directories completes, and fails no Produce request",
+    description: "a move between log directories completes",
     exceptions: &[Exemption::SlowMove],
     ..Invariant::stateful::<MovesCompleteUnnoticed>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
 };
@@ -45,8 +42,6 @@ struct MovesCompleteUnnoticed {
     moves: SortedMap<(BrokerId, TopicPartition), SimTime>,
     /// Until when the bytes that each broker has copied count against its throttle.
     throttled_until: SortedMap<BrokerId, SimTime>,
-    /// The time at which each log was last frozen.
-    frozen_at: SortedMap<(BrokerId, TopicPartition), SimTime>,
 }
 
 impl MovesCompleteUnnoticed {
@@ -65,17 +60,6 @@ impl MovesCompleteUnnoticed {
                 return fail!(
                     Replica(broker, tp),
                     "{tp}: broker {broker} gives up its move, although its disks and its log are intact"
-                );
-            }
-            DirectoryAction::Frozen => {
-                self.frozen_at.insert(key, ledger.now);
-            }
-            DirectoryAction::ProduceRejected
-                if self.frozen_at.get(&key).is_none_or(|at| ledger.now < *at + STALL_MIN) =>
-            {
-                return fail!(
-                    Replica(broker, tp),
-                    "{tp}: broker {broker} rejects a Produce request because the replica is moving"
                 );
             }
             _ => {}
@@ -155,14 +139,5 @@ mod tests {
         assert_eq!(act(moving().inject(disk_full), DirectoryAction::MoveAborted).verdict, Ok(()));
         assert_violation(moving().wait(20).inject(ClusterEvent::Settled).verdict, "has not completed its move");
         assert_eq!(act(moving(), DirectoryAction::Moved).wait(20).inject(ClusterEvent::Settled).verdict, Ok(()));
-    }
-
-    #[test]
-    fn check_fails_when_produce_is_rejected_before_move_has_stalled() {
-        let rejected_after = |seconds| {
-            act(act(moving(), DirectoryAction::Frozen).wait(seconds), DirectoryAction::ProduceRejected).verdict
-        };
-        assert_violation(rejected_after(0), "rejects a Produce request");
-        assert_eq!(rejected_after(10), Ok(()));
     }
 }

@@ -19,6 +19,7 @@
 
 use super::{
     AppendModel, Outcome, ReplicaId, allow, expect_one_of, judge_error,
+    slow_disks::SlowDisks,
     state::{ProducerPosition, ProducerView, sequence_plus},
     topic_rules::{NO_TIMESTAMP, TopicRules, Validation},
     verifications::{FINAL_ERRORS, Refusals},
@@ -41,7 +42,7 @@ use protocol::{
     topic_name::is_internal,
     transaction::ProducerIdAndEpoch,
 };
-use std::cmp::Ordering;
+use std::{cmp::Ordering, time::Duration};
 
 const LOG_START_OFFSET_SINCE: i16 = 5;
 const RECORD_ERRORS_SINCE: i16 = 8;
@@ -49,6 +50,8 @@ const ABORTABLE_SINCE: i16 = 11;
 const TRANSACTION_V2_SINCE: i16 = 12;
 const TOPIC_IDS_SINCE: i16 = 13;
 const ACKS_ALL: i16 = -1;
+/// The time after which a broker ends the wait for replicas, whatever the timeout of the request.
+const REQUEST_MAX: Duration = Duration::from_secs(300);
 
 /// One partition's batch in a Produce request.
 #[derive(Default)]
@@ -429,6 +432,38 @@ pub(super) fn judge_response(
         batch.judge(ledger, served, refusals, result).map_err(|what| {
             failure!(replica_or_node(served.node, batch.tp), "{what}, for {:?} in {:?}", batch.header, batch.tp)
         })?;
+    }
+    Ok(())
+}
+
+/// Checks that a request has given up on no batch only because its disk was slow.
+pub(super) fn judge_waits(
+    ledger: &Ledger,
+    served: &ServedRequest,
+    pending: &[PendingBatch],
+    disks: &SlowDisks,
+) -> Verdict {
+    let Some(request) = served.request::<ProduceRequest>() else { return Ok(()) };
+    let topics = served.response::<ProduceRequest>().into_iter().flat_map(|response| &response.responses);
+    let mut results = topics.flat_map(|topic| &topic.partition_responses);
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)).min(REQUEST_MAX);
+    let waited = ledger.now - served.received_at;
+
+    for batch in pending {
+        let harm = match results.next().map(|result| ErrorCode::from_wire(result.error_code)) {
+            None if request.acks == 0 && batch.appended.is_none() && batch.allowed == [Outcome::Append] => {
+                "drops a batch with acks=0".to_owned()
+            }
+            Some(code @ ErrorCode::KafkaStorageError) => format!("returns {code}"),
+            // The broker's clock may be fast.
+            Some(code @ ErrorCode::RequestTimedOut) if waited + waited / 4 < timeout => format!("returns {code} early"),
+            None | Some(_) => continue,
+        };
+        let Some(log) = batch.tp.and_then(|tp| ServedLog::find(ledger, served.node, tp)) else { continue };
+        if disks.must_wait(ledger, log, served.received_at) {
+            let tp = log.tp;
+            return fail!(Replica(served.node, tp), "{tp}: the leader {harm}, although its disk is slow at worst");
+        }
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
 use super::INVARIANT;
-use crate::event::ClusterEvent;
+use crate::event::{ClusterEvent, Impairment};
 use crate::invariants::fixture::{Fixture, Messages, assert_violation, messages, orders, producer, set};
 use crate::{
     event::Inspection,
@@ -24,6 +24,7 @@ use protocol::{
     record_batch::{BatchBuilder, BatchHeader, EndTransactionMarker, patch},
     transaction::TransactionResult,
 };
+use scenario::fault::FaultKind;
 use storage::event::{AppendOrigin, BatchKind, CleanedBatch, LogEvent, LogWrite};
 use storage::inspection::{DerivedState, Rewrite};
 
@@ -417,5 +418,40 @@ fn steady_leader_must_not_claim_failed_disk_or_unknown_topic() {
         };
         assert_eq!(verdict(1), Ok(()));
         assert_violation(verdict(2), "is the undisturbed leader");
+    }
+}
+
+/// Returns a leader whose disk has had a fault for this many seconds.
+fn under(kind: FaultKind, seconds: u64) -> Fixture {
+    let began = ClusterEvent::FaultBegan { id: 1, kind, what: String::new(), impairs: Impairment::Nodes(vec![1]) };
+    published(written()).wait(2).inject(began).wait(seconds)
+}
+
+fn published(fixture: Fixture) -> Fixture {
+    let next = fixture.ledger.metadata.image.offset();
+    fixture.replica(1, ReplicaEvent::MetadataImage { next, digest: 0 })
+}
+
+/// Returns a Produce request with acks=0.
+fn unacknowledged(sent: Bytes) -> Messages {
+    let data = PartitionProduceData::default().with_records(Some(sent));
+    let topic = TopicProduceData::default().with_name(topic_name("orders")).with_partition_data(vec![data]);
+    messages(9, &ProduceRequest::default().with_acks(0).with_topic_data(vec![topic]), None)
+}
+
+#[test]
+fn batch_is_neither_rejected_nor_dropped_until_its_disk_may_have_failed() {
+    let rejected = |fixture| produce(fixture, batch(1, 7), None, error(ErrorCode::KafkaStorageError)).verdict;
+    let dropped = |fixture: Fixture| {
+        let exchange = unacknowledged(batch(1, 7));
+        fixture.receive(1, 0, Plane::Client, &exchange).complete(1, &exchange).verdict
+    };
+    for kind in [FaultKind::ReplicaStall, FaultKind::DiskHang] {
+        assert_violation(rejected(under(kind, 8)), "returns KAFKA_STORAGE_ERROR, although its disk is slow at worst");
+        assert_violation(dropped(under(kind, 8)), "drops a batch with acks=0");
+    }
+    for (kind, seconds) in [(FaultKind::DiskHang, 30), (FaultKind::DiskError, 0)] {
+        assert_eq!(rejected(under(kind, seconds)), Ok(()));
+        assert_eq!(dropped(under(kind, seconds)), Ok(()));
     }
 }
