@@ -35,8 +35,8 @@ struct PendingDeletion {
 }
 
 /// Advances the log start offset on this broker's leaders, and waits up to the request's timeout until every live
-/// replica has done the same. The leaders' new log start offsets are durable before the response is sent: one
-/// that could not be checkpointed gets `KAFKA_STORAGE_ERROR`.
+/// replica has done the same. All new log start offsets are durable before the response is sent: a leader
+/// that could not checkpoint its own returns `KAFKA_STORAGE_ERROR`.
 pub(super) fn handle(
     services: &Arc<Services>,
     context: &RequestContext,

@@ -53,6 +53,8 @@ pub struct FollowerPosition {
     pub last_fetched_epoch: Option<LeaderEpoch>,
     /// The first offset that the local log still retains.
     pub log_start_offset: Offset,
+    /// The part of that which a crash cannot undo. DeleteRecords waits for it, so the leader is told no more.
+    pub stored_start_offset: Offset,
     /// The offset below which this replica knows all records to be committed.
     pub high_watermark: Offset,
     /// The offset below which the log is durable, unless `gregor.single.machine.sync.enable` is false.

@@ -101,6 +101,8 @@ pub struct Replica {
     producers_seeded: Option<u64>,
     /// The leader epoch in which this mirror has appended a lead-in that is not committed yet, and the offset after it.
     pending_lead_in: Option<(LeaderEpoch, Offset)>,
+    /// The log start offset that the log would have after a crash.
+    checkpointed_start: Offset,
     producer_share: ProducerShare,
     throttled: ThrottledRoles,
 
@@ -148,6 +150,7 @@ impl Partition {
         let state = initial_state(&log, checkpoint, &context);
         log.release_transactions(state.high_watermark());
         let disk = log.disk().clone();
+        let checkpointed_start = log.log_start_offset();
         let changes = Arc::new(ChangeTracker::new(id, directory, context.jobs.clone()));
         let traffic = Arc::new(ReplicaTraffic::default());
         let shared = Arc::new(SharedState {
@@ -176,6 +179,7 @@ impl Partition {
                 agreed_epoch: None,
                 producers_seeded: None,
                 pending_lead_in: None,
+                checkpointed_start,
                 producer_share: context.producers.new_share(),
                 throttled: ThrottledRoles::default(),
                 purgatory: Purgatory::new(id),

@@ -274,11 +274,12 @@ impl ReplicaManager {
         if directory.has_failed() {
             return current.log_starts.clone();
         }
-        let mut replicas = self.replicas_in(dir_index);
+        let replicas = self.replicas_in(dir_index);
         let Ok(mut starts) = log_starts_of(&replicas) else { return current.log_starts.clone() };
         let entry = |file: &Checkpoint, partition: &Partition| file.get(partition.topic(), partition.id().partition);
-        replicas.retain(|partition| entry(&starts, partition) > entry(&current.log_starts, partition));
-        for (partition, synced) in replicas.iter().zip(sync_before_deletion(&replicas).await) {
+        let mut advanced = replicas.clone();
+        advanced.retain(|partition| entry(&starts, partition) > entry(&current.log_starts, partition));
+        for (partition, synced) in advanced.iter().zip(sync_before_deletion(&advanced).await) {
             if synced.is_none() {
                 starts.set(partition.topic(), partition.id().partition, Offset::ZERO);
                 starts.copy_from(&current.log_starts, partition.topic(), partition.id().partition);
@@ -286,6 +287,14 @@ impl ReplicaManager {
         }
         let Checkpoints { log_starts, unopened, .. } = &mut *current;
         let written = replace(directory, (log_starts, unopened), starts, checkpoint::LOG_START).await;
+        for partition in &replicas {
+            // A replica that has moved meanwhile has its entry in another file.
+            if let Ok(mut replica) = partition.lock()
+                && partition.directory() == dir_index
+            {
+                replica.log_start_stored(entry(log_starts, partition).unwrap_or(Offset::ZERO));
+            }
+        }
         let log_starts = log_starts.clone();
         drop(current);
         self.fail_on_error(dir_index, written);

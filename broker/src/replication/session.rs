@@ -137,6 +137,7 @@ mod tests {
             fetch_offset: Offset(fetch_offset),
             last_fetched_epoch: None,
             log_start_offset: Offset(0),
+            stored_start_offset: Offset(0),
             high_watermark: Offset(0),
             synced_offset: None,
         };

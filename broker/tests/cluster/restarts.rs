@@ -1,10 +1,16 @@
 //! Tests of broker restarts after a clean shutdown or a power loss.
 
-use crate::support::{Cluster, batch, connect_to_leader, create_topic, eventually, leader, metadata, produce, run};
+use crate::support::{
+    Cluster, batch, connect_to_leader, create_topic, eventually, leader, list_offset, metadata, produce, run,
+};
 use gregor_broker::BrokerNotReady;
 use protocol::{
     error_code::ErrorCode,
-    messages::{DeleteTopicsRequest, topic_name},
+    messages::{
+        DeleteRecordsRequest, DeleteTopicsRequest,
+        delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
+        topic_name,
+    },
 };
 use runtime::simulation::net::{LinkConfig, set_link};
 use runtime::time;
@@ -185,4 +191,44 @@ fn broker_sees_new_topic_id_when_topic_was_recreated_while_it_was_down() {
         })
         .await;
     });
+}
+
+#[test]
+fn deleted_records_stay_deleted_when_follower_leads_after_power_loss_of_all() {
+    for seed in 1..=3 {
+        run(seed, || async {
+            let mut cluster = Cluster::start(3);
+            let admin = cluster.connect_when_ready().await;
+            create_topic(&admin, "orders", 1, 3, &[("flush.messages", "1")]).await;
+            let to_leader = connect_to_leader(&admin, "orders").await;
+            assert_eq!(produce(&to_leader, "orders", 0, batch(&["a", "b", "c"]), -1).await.error_code, 0);
+            let old = leader(&admin, "orders", 0).await;
+            let partition = DeleteRecordsPartition::default().with_offset(2);
+            let topic = DeleteRecordsTopic::default().with_name(topic_name("orders")).with_partitions(vec![partition]);
+            let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(5_000);
+            assert_eq!(to_leader.call(&request).await.unwrap().topics[0].partitions[0].error_code, 0);
+
+            for id in 1..=3 {
+                cluster.power_off(id);
+            }
+            // Without their leader, the followers have only what they have stored.
+            let followers = Vec::from_iter((1..=3).filter(|id| *id != old));
+            for id in &followers {
+                cluster.boot(*id);
+            }
+            for id in followers {
+                cluster.await_start(id).await;
+                let replicas = || cluster.broker(id).partitions().all();
+                eventually("the follower has its replica", async || !replicas().is_empty()).await;
+                assert_eq!(replicas()[0].lock().unwrap().state().local_start_offset().0, 2, "broker {id}");
+            }
+            cluster.boot(old);
+            let admin = cluster.connect_when_ready().await;
+            let earliest = async || {
+                let id = leader(&admin, "orders", 0).await;
+                id > 0 && list_offset(&Cluster::connect(id).await, "orders", -2, 7).await == (0, 2)
+            };
+            eventually("the new leader starts after the deleted records", earliest).await;
+        });
+    }
 }

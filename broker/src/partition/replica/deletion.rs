@@ -1,7 +1,8 @@
 //! Retention and DeleteRecords: advancing the log start offset and deleting the segments below it.
 //!
 //! [`storage`] decides which segments have expired. Driven by the DeleteRecords handler and by `replica_manager`, which
-//! checkpoints the log start offset between the two steps.
+//! checkpoints the log start offset between the two steps. A follower reports its new log start offset only after that
+//! checkpoint: it may be the leader after a crash, and would serve the deleted records again.
 
 use super::{Partition, Replica};
 use crate::partition::rejection::DeleteRecordsError;
@@ -157,6 +158,16 @@ impl Replica {
             self.fail(&error);
             DeletedFiles::default()
         })
+    }
+
+    /// Records the entry that the checkpoint of the log start offsets now has for this replica.
+    pub fn log_start_stored(&mut self, stored: Offset) {
+        self.checkpointed_start = stored;
+    }
+
+    /// Returns the first offset that is neither durably deleted nor removed.
+    pub(super) fn stored_start_offset(&self) -> Offset {
+        self.log.removed_below().unwrap_or(self.checkpointed_start.min(self.state.local_start_offset()))
     }
 
     /// Returns the offset below which no live replica has records.

@@ -111,6 +111,7 @@ impl Replica {
             fetch_offset: self.state.log_end_offset(),
             last_fetched_epoch: self.log.latest_epoch(),
             log_start_offset: self.first_local_offset(),
+            stored_start_offset: self.stored_start_offset(),
             high_watermark: self.state.high_watermark(),
             synced_offset: self.context.syncs_on_one_machine.then_some(self.log.recovery_point()),
         })
@@ -216,6 +217,8 @@ impl Replica {
         if start > self.state.local_start_offset() {
             self.log.set_log_start_offset(start).inspect_err(|error| self.fail(error))?;
             self.state.on_log_start(start);
+            // A DeleteRecords request may be waiting. Replication goes on meanwhile.
+            drop(self.request_checkpoint());
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ pub(super) fn topics(named: &[(TopicPartition, FollowerPosition)], partition_byt
             .with_current_leader_epoch(position.leader_epoch.0)
             .with_fetch_offset(position.fetch_offset.0)
             .with_last_fetched_epoch(position.last_fetched_epoch.unwrap_or(LeaderEpoch::UNKNOWN).0)
-            .with_log_start_offset(position.log_start_offset.0)
+            .with_log_start_offset(position.stored_start_offset.0)
             .with_partition_max_bytes(partition_bytes_max)
             .with_high_watermark(position.high_watermark.0);
         let partition = with_synced_offset(partition, position.synced_offset);

@@ -55,6 +55,7 @@ fn follower_serves_consumers_only_under_lease() {
             fetch_offset: Offset(fetch_offset),
             last_fetched_epoch: None,
             log_start_offset: Offset(0),
+            stored_start_offset: Offset(0),
             high_watermark: Offset(8),
             synced_offset: None,
         };

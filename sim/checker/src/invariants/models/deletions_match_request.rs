@@ -108,7 +108,7 @@ impl Deletion {
 
 #[derive(Default)]
 struct RecordDeletions {
-    /// The highest log start offset that each replica has had. A follower may lose it in a crash, after it has reported it.
+    /// The highest log start offset that each replica has had. A follower may lose it with its disk, after it has reported it.
     highest_starts: SortedMap<(BrokerId, TopicPartition), Offset>,
 }
 
