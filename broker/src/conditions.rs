@@ -6,6 +6,8 @@
 use crate::partition::Partition;
 use crate::replica_manager::{DirectoryDescription, ReplicaManager};
 use crate::replication::catch_up::{CatchUp, CatchUpState};
+use crate::share_coordinator::dead_letters::DeadLetterWriter;
+use collections::SortedMap;
 use futures_util::future::join_all;
 use metadata::config::{Properties, broker_keys, topic_keys};
 use protocol::internal::{ConditionSeverity, DirectoryState, NodeCondition};
@@ -19,6 +21,7 @@ pub struct ConditionSources<'a> {
     pub properties: &'a Properties,
     pub partitions: &'a ReplicaManager,
     pub catch_up: &'a CatchUp,
+    pub dead_letters: &'a DeadLetterWriter,
     pub security: &'a NodeSecurity,
     pub controller: Option<&'a ControllerConditions>,
 }
@@ -39,6 +42,7 @@ impl ConditionSources<'_> {
         found.extend(directories.iter().flat_map(|directory| directory.conditions(&node)));
         found.extend(self.of_replicas(&node));
         found.extend(self.of_missing_logs(&node));
+        found.extend(self.of_dead_letters(&node));
         found.extend(self.of_settings(&node));
         // A listener and the logins to it refuse the same stores.
         found.sort();
@@ -111,6 +115,27 @@ impl ConditionSources<'_> {
         let names = with_others(led.next()?, led.count());
         let message = format!("{node} leads {names}, but cannot open or create the log: its own log has the cause");
         Some(NodeCondition::new(ConditionSeverity::Unavailable, "leader_without_log", message))
+    }
+
+    /// Returns a condition for each group whose dead letters wait, with the reason of its first partition.
+    fn of_dead_letters(&self, node: &str) -> Vec<NodeCondition> {
+        let image = self.partitions.context().image.get();
+        let mut by_group: SortedMap<String, (String, String, usize)> = SortedMap::new();
+        for (key, reason) in self.dead_letters.waiting() {
+            let Some(topic) = image.topic(key.tp.topic_id) else { continue };
+            let name = format!("{}-{}", topic.name, key.tp.partition);
+            let (.., count) = by_group.entry(key.group_id).or_insert((name, reason, 0));
+            *count += 1;
+        }
+
+        let condition = |(group, (first, reason, count)): (String, (String, String, usize))| {
+            let names = with_others(first, count - 1);
+            let message = format!(
+                "the dead letters of share group {group} for {names} wait on {node}, and hold up its deliveries: {reason}"
+            );
+            NodeCondition::new(ConditionSeverity::Unavailable, "dead_letters_waiting", message)
+        };
+        by_group.into_iter().map(condition).collect()
     }
 
     fn of_settings(&self, node: &str) -> Vec<NodeCondition> {

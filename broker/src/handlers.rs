@@ -274,6 +274,7 @@ impl Services {
             properties: &self.config.properties,
             partitions: &self.partitions,
             catch_up: &self.catch_up,
+            dead_letters: &self.dead_letters,
             security: &self.security,
             controller: self.local_controller.get(),
         };

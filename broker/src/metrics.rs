@@ -50,7 +50,7 @@ pub struct DeadLetterMetrics {
     pub written: Counter,
     /// Attempts that failed and are repeated.
     pub failed_attempts: Counter,
-    /// Records that were archived without their dead letter.
+    /// Records that were archived without their dead letter, because their group no longer has a topic for it.
     pub dropped: Counter,
 }
 

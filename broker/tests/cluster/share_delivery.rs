@@ -184,7 +184,7 @@ fn new_session_sees_a_reset_while_an_old_session_is_open() {
 }
 
 #[test]
-fn dead_letters_are_split_or_lose_their_copy_when_their_topic_refuses_them() {
+fn dead_letters_are_split_or_wait_when_their_topic_refuses_them() {
     use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     run(6, || async {
         let (_cluster, admin, id) = start(0).await;
@@ -208,6 +208,12 @@ fn dead_letters_are_split_or_lose_their_copy_when_their_topic_refuses_them() {
         assert_eq!(member.fetch(9).await, [(0, 6, 1)]);
         assert_eq!(member.acknowledge(0, &[Reject; 7]).await, []);
         let letters = connect_to_leader(&admin, "dlq.orders").await;
+        time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(list_offset(&letters, "dlq.orders", -1, 7).await, (0, 6));
+
+        let mut without_copies = request;
+        without_copies.resources[0].configs[1].value = Some(text("false"));
+        assert_eq!(error_codes(&member.connection.call(&without_copies).await.unwrap()), []);
         eventually("seven dead letters", async || list_offset(&letters, "dlq.orders", -1, 7).await == (0, 7)).await;
         let mut fetched = letters.call_at(12, &fetch_request("dlq.orders", TopicId::ZERO, 6, 1, 100)).await.unwrap();
         let last = fetched.responses.remove(0).partitions.remove(0).records.unwrap();

@@ -88,6 +88,13 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 400,
     },
     Mutant {
+        name: "dead-letter-does-not-wait",
+        source: "ShareGroupDLQStateManager.validateDlqTopic",
+        about: "a leader archives a record without its dead letter while the configs do not allow the topic",
+        expected: &["dead_letters_are_kept"],
+        seeds_max: 400,
+    },
+    Mutant {
         name: "dead-letter-is-not-retried",
         source: "KIP-1191",
         about: "a leader archives a record although the write of its dead letter has failed",

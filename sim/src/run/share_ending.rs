@@ -1,12 +1,12 @@
 //! The liveness of share groups: after the faults they get new records, and in the end their lag is zero.
 //!
 //! A slow group passes if it is still working through its backlog. A delivery that repeats an earlier delivery count is
-//! not such progress. A group is excused if a partition that it needs is offline or has lost committed records, or if a
-//! transaction may hang. The outcome `unread` then shows what it has missed.
+//! not such progress. A group is excused if a partition that it needs is offline or has lost committed records, if a
+//! transaction may hang, or if the configs leave its dead letters waiting. The outcome `unread` then shows what it has missed.
 
 use super::{Runner, ending::PROGRESS_TIMEOUT};
 use crate::{clock, time::in_seconds};
-use metadata::config::group_keys;
+use metadata::config::{group_keys, share::check_dead_letter_topic};
 use protocol::{
     ids::TopicPartition,
     topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
@@ -85,7 +85,12 @@ impl Runner {
         let may_hang = self.scenario.has_transactions()
             && !self.expects_transactions_to_end()
             && !self.scenario.group_config_values(&group, group_keys::SHARE_ISOLATION_LEVEL.name()).is_empty();
+        let is_refused = |topic: &String| {
+            let mut nodes = ledger.setup.node_properties.values();
+            !topic.is_empty() && nodes.any(|node| check_dead_letter_topic(&ledger.metadata.image, node, topic).is_err())
+        };
         !may_hang
+            && !dead_letters.iter().any(is_refused)
             && !ledger.metadata.is_share_state_rolled_back()
             && !self.offline_partitions().iter().any(|offline| is_needed(&offline.name.topic))
             && !stores.iter().flat_map(|topic| self.partitions(topic)).any(|tp| ledger.losses.has_loss(tp))

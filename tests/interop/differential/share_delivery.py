@@ -328,6 +328,8 @@ def share_dead_letter_topic_is_unusable(s):
     for offset, name in enumerate([disabled, unprefixed, f"{disabled}.missing"]):
         s.succeed(*group.configs({"errors.deadletterqueue.topic.name": name}))
         first.confirm((offset, offset, REJECT))
+        # Kafka has dropped the letter, but in gregor it waits for as long as the group names the topic.
+        s.succeed(*group.configs({"errors.deadletterqueue.topic.name": ""}))
         group.await_lags(lambda found: found == [2 - offset])
         s.pair.call("ListOffsets", {"ReplicaId": -1, "Topics": [{"Name": name, "Partitions": [{"Timestamp": -1}]}]})
 

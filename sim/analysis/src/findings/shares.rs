@@ -33,7 +33,7 @@ impl Explainer<'_> {
                     let mut nodes = self.ledger.setup.node_properties.values();
                     match nodes.find_map(|node| check_dead_letter_topic(&self.ledger.metadata.image, node, topic).err())
                     {
-                        Some(reason) => format!("The brokers write no dead letters, because {reason}."),
+                        Some(reason) => format!("The dead letters wait, because {reason}."),
                         None => format!(
                             "The dead-letter topic {topic} has refused or lost {}: check its max.message.bytes, \
                              cleanup.policy, retention and replicas.",

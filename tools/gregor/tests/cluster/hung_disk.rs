@@ -73,7 +73,7 @@ fn share_fetch(stream: &mut TcpStream, index: i32) -> ErrorCode {
     ErrorCode::from_wire(response.responses[0].partitions[0].error_code)
 }
 
-fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+pub(super) fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     for _ in 0..600 {
         if condition() {
             return;

@@ -1,7 +1,7 @@
 //! Share groups on a real cluster, with `gregor consume`, `gregor group` and Kafka's scripts.
 
 use super::groups::Member;
-use super::{TestCluster, run_tool};
+use super::{TestCluster, hung_disk::eventually, run_tool};
 use serde_json::{Value, json};
 
 /// Starts a cluster whose topic `jobs` has the records `a` to `e`.
@@ -99,4 +99,30 @@ fn kafka_scripts_keep_share_groups_and_consumer_groups_apart() {
     assert!(run("kafka-share-groups --delete-offsets --group workers --topic jobs", true).contains("Successful"));
     run("kafka-share-groups --delete --all-groups", true);
     assert_eq!(run("kafka-consumer-groups --list", true), "billing\n");
+}
+
+#[test]
+fn dead_letter_waits_with_its_record_until_topic_can_take_it() {
+    let nodes = TestCluster::start("waiting-letters", 1);
+    let large = "x".repeat(2_000);
+    nodes.ok("topic create jobs -p 1");
+    nodes.produce("jobs", &format!("{large}\n"));
+    nodes.ok("config set errors.deadletterqueue.topic.name=dlq.jobs --group workers");
+    nodes.ok("config set errors.deadletterqueue.copy.record.enable=true --group workers");
+    nodes.ok("config set share.auto.offset.reset=earliest --group workers");
+    assert_eq!(take(&nodes, "reject"), json!([large, 1]));
+
+    let doctor = || String::from_utf8_lossy(&nodes.gregor(&["doctor"]).output().unwrap().stdout).into_owned();
+    let explains = |reason: &str| eventually(&format!("doctor says: {reason}"), || doctor().contains(reason));
+    explains("topic dlq.jobs does not exist");
+    nodes.ok("topic create dlq.jobs -p 1");
+    explains("topic dlq.jobs accepts no dead letters");
+    nodes.ok("config set max.message.bytes=1000 errors.deadletterqueue.group.enable=true --topic dlq.jobs");
+    explains("raise its max.message.bytes above the record's 2000 bytes");
+    nodes.ok("config set max.message.bytes=2001 --topic dlq.jobs");
+    explains("raise its max.message.bytes to 2");
+
+    nodes.ok("config set max.message.bytes=3000 --topic dlq.jobs");
+    assert_eq!(nodes.ok("consume dlq.jobs --from-beginning -n 1").trim_end(), large);
+    eventually("no letter waits", || !doctor().contains("dead letters"));
 }

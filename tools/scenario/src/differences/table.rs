@@ -459,9 +459,9 @@ pub(super) const ALL: &[Difference] = &[
     },
     // `ShareGroupDLQStateManager`.
     Difference {
-        subject: "a dead-letter topic that is unavailable",
+        subject: "a dead-letter topic that is unavailable or misconfigured",
         gregor: "retries until the dead letter is written",
-        kafka: "drops it after five attempts",
+        kafka: "drops it after five attempts, or at once if the configs refuse it",
         treatment: Kinder {
             id: "dead-letters",
             when: &[Outcome(DeadLettered), In(Situation::NodeFailure)],

@@ -4,8 +4,8 @@
 //!
 //! No letter is required if:
 //!
-//! - the dead-letter topic was missing or not valid for that use, or its `max.message.bytes` was below 1,024;
-//! - that topic has lost or removed any record, or one of the two topics was deleted;
+//! - the group no longer names a topic, or that was missing;
+//! - the topic has lost or removed any record, or one of the two topics was deleted;
 //! - the record was finished after the final read had begun, or that read did not complete.
 
 use crate::{
@@ -15,10 +15,7 @@ use crate::{
 };
 use broker_events::{ChangeCause, DeliveryAction, ShareEvent};
 use collections::SortedMap;
-use metadata::config::{
-    TopicConfig,
-    share::{ShareGroupConfig, check_dead_letter_topic},
-};
+use metadata::config::share::ShareGroupConfig;
 use protocol::{
     ids::{BrokerId, Offset, TopicId, TopicPartition},
     share::SharePartitionKey,
@@ -31,9 +28,6 @@ pub const INVARIANT: Invariant = Invariant {
     ..Invariant::stateful::<DeadLettersAreKept>(&[EventKind::Share, EventKind::Member, EventKind::Client])
 };
 
-/// A `max.message.bytes` that admits the headers of any dead letter of a run.
-const LETTER_BYTES_MAX: u64 = 1_024;
-
 #[derive(Default)]
 struct DeadLettersAreKept {
     /// The dead-letter topic of each archived record whose letter the final read has not found yet.
@@ -42,13 +36,11 @@ struct DeadLettersAreKept {
     is_ending: bool,
 }
 
-fn usable_topic(ledger: &Ledger, broker: BrokerId, group: &str) -> Option<TopicId> {
+fn named_topic(ledger: &Ledger, broker: BrokerId, group: &str) -> Option<TopicId> {
     let image = ledger.metadata.image_of(broker);
     let properties = ledger.setup.node_properties.get(&broker)?;
     let name = ShareGroupConfig::of(image, properties, group).dead_letter_topic?;
-    check_dead_letter_topic(image, properties, &name).ok()?;
-    let has_room = TopicConfig::resolve(image, properties, &name).max_message_bytes as u64 >= LETTER_BYTES_MAX;
-    has_room.then_some(image.topic_by_name(&name)?.id)
+    Some(image.topic_by_name(&name)?.id)
 }
 
 fn may_lack_letters(ledger: &Ledger, topic_id: TopicId) -> bool {
@@ -66,7 +58,7 @@ impl Check for DeadLettersAreKept {
             AnyEvent::Share(ShareEvent::Leader(key, _, DeliveryAction::Changed(ChangeCause::DeadLetter, batches)))
                 if !self.is_ending =>
             {
-                if let Some(topic) = usable_topic(ledger, observed.broker, &key.group_id) {
+                if let Some(topic) = named_topic(ledger, observed.broker, &key.group_id) {
                     self.unread.extend(each_offset(batches).map(|(offset, _)| ((key.clone(), offset), topic)));
                 }
             }
