@@ -305,7 +305,32 @@ impl Disk {
         }
     }
 
-    /// Removes a directory recursively.
+    /// Returns the absolute path to which a symbolic link leads, or `None` for any other entry and for a broken link.
+    pub fn link_target(&self, path: &str) -> Option<std::path::PathBuf> {
+        match &self.0 {
+            Backend::Real(real) => {
+                real.call_at(path, |path| fs::read_link(path).and_then(|_| fs::canonicalize(path))).ok()
+            }
+            #[cfg(feature = "simulation")]
+            Backend::Simulated(_) => None,
+        }
+    }
+
+    /// Returns when an entry was last written, created or renamed, in seconds and nanoseconds since 1970. It does not
+    /// follow a final link. Returns `None` if the entry is missing, and on a simulated disk.
+    pub fn changed_at(&self, path: &str) -> Option<(i64, i64)> {
+        use std::os::unix::fs::MetadataExt;
+        match &self.0 {
+            Backend::Real(real) => {
+                let metadata = real.call_at(path, |path| fs::symlink_metadata(path)).ok()?;
+                Some((metadata.ctime(), metadata.ctime_nsec()))
+            }
+            #[cfg(feature = "simulation")]
+            Backend::Simulated(_) => None,
+        }
+    }
+
+    /// Removes a directory recursively. Of a symbolic link, it removes only the link.
     ///
     /// # Errors
     /// `NotFound` if the directory does not exist.

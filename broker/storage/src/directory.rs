@@ -6,6 +6,7 @@
 //! changed.
 
 mod kafka;
+mod links;
 
 use crate::checkpoint::Checkpoint;
 use crate::error::LogError;
@@ -493,11 +494,14 @@ pub async fn finish_replacements(disk: &Disk) -> Result<(), LogError> {
     disk.sync_directory("").await.map_err(|error| LogError::io("sync", disk.root(), error))
 }
 
-/// Deletes a directory recursively, for example after `file.delete.delay.ms`.
+/// Deletes a directory recursively, for example after `file.delete.delay.ms`. Behind a symbolic link, deletes only the
+/// files of the log.
 ///
 /// # Errors
 /// On an I/O error. A missing directory is not an error.
 pub fn remove(disk: &Disk, directory: &str) -> Result<(), LogError> {
+    // The link goes last, so that the next start can finish the work.
+    links::remove_log_behind(disk, directory)?;
     match disk.remove_directory(directory) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -41,7 +41,7 @@ use crate::{
     stray::{SegmentTail, StrayCopy},
 };
 use collections::SortedSet;
-use partition_metadata::PARTITION_METADATA;
+pub(crate) use partition_metadata::PARTITION_METADATA;
 use protocol::ids::{Offset, PartitionIndex, ProducerId, TopicId, TopicPartition, WallMillis};
 use protocol::internal::CompactionState;
 use runtime::{

@@ -11,7 +11,7 @@ use protocol::{
 use runtime::{disk::Disk, mutant};
 
 /// The name of the file.
-pub(super) const PARTITION_METADATA: &str = "partition.metadata";
+pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 
 fn checksum_line(topic_id: &str) -> String {
     format!("crc32c: {:08x}", crc32c(topic_id.as_bytes()))
