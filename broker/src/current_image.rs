@@ -7,13 +7,14 @@ use protocol::ids::{BrokerEpoch, BrokerId, MetadataOffset, TopicPartition};
 use protocol::internal::{MetadataCheckpoint, MetadataPosition};
 use runtime::sync::{Lock, LockRank};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 /// The most recently published metadata image, and the checkpoint in the last AlterPartition response.
 pub struct CurrentImage {
     image: Lock<Arc<Image>>,
     response_checkpoint: Lock<Option<MetadataCheckpoint>>,
     visible_topics_changed_at: AtomicI64,
+    has_journal: AtomicBool,
 }
 
 impl Default for CurrentImage {
@@ -22,6 +23,7 @@ impl Default for CurrentImage {
             image: Lock::new(LockRank::Image, Arc::default()),
             response_checkpoint: Lock::new(LockRank::Image, None),
             visible_topics_changed_at: AtomicI64::new(0),
+            has_journal: AtomicBool::new(false),
         }
     }
 }
@@ -37,7 +39,13 @@ impl CurrentImage {
         if changes.acls || !changes.topics_created.is_empty() || !changes.topics_removed.is_empty() {
             self.visible_topics_changed_at.store(image.offset().0, Ordering::Release);
         }
+        self.has_journal.store(image.features.has_journal(), Ordering::Relaxed);
         *self.image.lock() = image;
+    }
+
+    /// Returns whether the cluster lets brokers use a journal. Each sync asks, so this takes no lock.
+    pub fn has_journal(&self) -> bool {
+        self.has_journal.load(Ordering::Relaxed)
     }
 
     /// Returns the offset of the last image in which a topic or an ACL was created or deleted. Since then, every

@@ -39,6 +39,7 @@ mod remote_session;
 pub mod replica;
 pub mod state;
 pub(crate) mod summary;
+mod sync_schedule;
 mod transactions;
 pub mod update;
 

@@ -66,6 +66,15 @@ pub enum FetcherCommand {
         leader: BrokerId,
         /// The leader epoch to fetch in.
         leader_epoch: LeaderEpoch,
+        /// Whether the follower syncs what it fetches before its next fetch.
+        syncs: bool,
+    },
+    /// Go on fetching a partition, for which the need to sync may have changed.
+    Regroup {
+        /// The local follower replica.
+        partition: Arc<Partition>,
+        /// See [`Self::Follow`].
+        syncs: bool,
     },
     /// Stop fetching a partition.
     Stop {
@@ -393,14 +402,18 @@ impl ReplicaManager {
     fn update(self: &Arc<Self>, partition: &Arc<Partition>, state: &PartitionImage, config: Option<ReplicaConfig>) {
         let Ok(mut replica) = partition.lock() else { return };
         let updated = replica.update(&update_of(state), config);
+        let syncs = replica.syncs_as_follower(&state.isr);
         drop(replica);
-        self.change_role(partition, updated);
+        self.change_role(partition, updated, syncs);
     }
 
     /// Acts on the result of an update: finishes an election, or starts or stops fetching.
-    fn change_role(&self, partition: &Arc<Partition>, updated: UpdateResult) {
+    fn change_role(&self, partition: &Arc<Partition>, updated: UpdateResult, syncs: bool) {
         match updated {
-            UpdateResult::Ignored | UpdateResult::StillLeader | UpdateResult::Follows { new_epoch: false, .. } => {}
+            UpdateResult::Ignored | UpdateResult::StillLeader => {}
+            UpdateResult::Follows { new_epoch: false, .. } => {
+                self.send_to_fetchers(FetcherCommand::Regroup { partition: partition.clone(), syncs });
+            }
             UpdateResult::BehindLog | UpdateResult::Follows { new_epoch: true, leader: None, .. } => {
                 self.context.leader_lost.notify_one();
                 self.send_to_fetchers(FetcherCommand::Stop { partition: partition.id() });
@@ -416,7 +429,7 @@ impl ReplicaManager {
                 });
             }
             UpdateResult::Follows { new_epoch: true, leader: Some(leader), leader_epoch } => {
-                self.send_to_fetchers(FetcherCommand::Follow { partition: partition.clone(), leader, leader_epoch });
+                self.send_to_fetchers(FetcherCommand::Follow { partition: partition.clone(), leader, leader_epoch, syncs });
             }
         }
     }

@@ -8,6 +8,7 @@ pub mod auto;
 mod cleanup;
 mod controller;
 mod groups;
+mod journal;
 mod mirrors;
 mod replication;
 mod requests;
@@ -77,6 +78,7 @@ pub fn all() -> impl Iterator<Item = &'static Mutant> {
         replication::ALL,
         requests::ALL,
         storage::ALL,
+        journal::ALL,
         tiering::ALL,
         cleanup::ALL,
         controller::ALL,

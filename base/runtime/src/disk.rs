@@ -351,6 +351,23 @@ impl Disk {
         }
     }
 
+    /// Returns whether an entry is neither a symbolic link nor the mount point of another file system, and so is present
+    /// whenever the root is.
+    pub fn is_on_root_file_system(&self, path: &str) -> bool {
+        match &self.0 {
+            Backend::Real(real) => {
+                use std::os::unix::fs::MetadataExt;
+                let compare = |path: &std::path::Path| {
+                    let entry = fs::symlink_metadata(path)?;
+                    Ok(!entry.is_symlink() && entry.dev() == fs::metadata(&real.root)?.dev())
+                };
+                real.call_at(path, compare).unwrap_or(false)
+            }
+            #[cfg(feature = "simulation")]
+            Backend::Simulated(_) => true,
+        }
+    }
+
     /// Reads an entire file into memory.
     ///
     /// # Errors
@@ -633,6 +650,22 @@ impl File {
                 #[cfg(feature = "simulation")]
                 Handle::Simulated(file) => file.sync(token.expect("a simulated file has a sync token")).await,
             }
+        }
+    }
+
+    /// Like [`Self::write_at`] and [`Self::sync`], but both run on one of the disk's threads.
+    ///
+    /// # Errors
+    /// Those of the two calls.
+    pub async fn write_and_sync(&self, data: Vec<u8>, position: u64) -> io::Result<()> {
+        match &self.0 {
+            Handle::Memory(_) => Err(unsupported_in_memory()),
+            Handle::Real(real) => {
+                let file = real.clone();
+                real.disk.run(DiskWork::Sync, move || file.write(&data, Some(position)).and_then(|_| file.sync())).await?
+            }
+            #[cfg(feature = "simulation")]
+            Handle::Simulated(file) => file.write_and_sync(&data, position).await,
         }
     }
 

@@ -5,14 +5,17 @@
 use super::changes::JobLists;
 use super::isr::{BrokerLookup, IsrProposal};
 use super::producer_limit::ProducerLimit;
+use super::sync_schedule::SyncSchedule;
 use crate::clock::SharedExpiryClock;
 use crate::current_image::CurrentImage;
 use crate::remote_storage::RemoteStorage;
 use crate::throttle::Throttles;
 use protocol::ids::{BrokerEpoch, BrokerId, DirectoryId, LeaderEpoch, TopicPartition};
-use runtime::sync::{Notify, Semaphore, mpsc, oneshot};
+use runtime::disk::Disk;
+use runtime::sync::{Lock, LockRank, Notify, Semaphore, mpsc, oneshot};
 use std::sync::Arc;
 use std::time::Duration;
+use storage::journal::Journal;
 
 /// The maximum number of concurrent quarantine copies per log directory.
 pub const QUARANTINE_COPIES_MAX: usize = 4;
@@ -72,6 +75,24 @@ pub struct FailedLog {
 /// A request to checkpoint the high watermarks of a log directory at once. It is dropped when the write has ended.
 pub type CheckpointRequest = oneshot::Sender<()>;
 
+/// What the logs of one log directory share to sync their records.
+pub struct DirectorySyncs {
+    /// The journal, which is used only once the cluster has its feature.
+    pub journal: Arc<Journal>,
+    pub(super) schedule: Lock<SyncSchedule>,
+}
+
+impl DirectorySyncs {
+    /// Returns the state of the log directory with this index, whose journal reports a failure to `failures`.
+    pub fn new(directory: usize, disk: Disk, failures: mpsc::UnboundedSender<FailedLog>) -> Self {
+        let on_failure = move || {
+            // The send fails only if the receiver has already stopped.
+            let _ = failures.send(FailedLog { directory, is_disk_full: false });
+        };
+        Self { journal: Journal::new(disk, on_failure), schedule: Lock::new(LockRank::Journal, SyncSchedule::default()) }
+    }
+}
+
 /// The state shared by all replicas of one broker.
 pub struct ReplicaContext {
     /// This broker's id.
@@ -99,6 +120,8 @@ pub struct ReplicaContext {
     pub expiry: Arc<SharedExpiryClock>,
     /// One semaphore per log directory, which limits concurrent quarantine copies.
     pub quarantine_permits: Vec<Semaphore>,
+    /// The journal and the schedule of each log directory.
+    pub syncs: Vec<DirectorySyncs>,
     /// One queue of checkpoint requests per log directory.
     pub checkpoint_requests: Vec<mpsc::UnboundedSender<CheckpointRequest>>,
     /// The queue of replicas whose logs must be rebuilt.
@@ -114,6 +137,12 @@ pub struct ReplicaContext {
 impl ReplicaContext {
     pub(super) fn brokers_of(&self, partition: TopicPartition) -> PartitionBrokers<'_> {
         PartitionBrokers { image: &self.image, partition, syncs_on_one_machine: self.syncs_on_one_machine }
+    }
+
+    /// Returns the journal of a log directory, unless an earlier build may still run on it.
+    #[runtime::mutant("journal-before-upgrade", self.image.has_journal() => true)]
+    pub(super) fn journal(&self, directory: usize) -> Option<&Arc<Journal>> {
+        self.image.has_journal().then(|| &self.syncs[directory].journal)
     }
 
     /// Returns the leader epoch of a partition's last unclean election.

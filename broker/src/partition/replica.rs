@@ -95,6 +95,8 @@ pub struct Replica {
     remote: Option<Box<RemoteSession>>,
     /// Whether nothing has shown since the broker's start that the log is not an old copy: see [`store_wait`].
     may_be_restored: bool,
+    /// The offset after the last batch for whose commit a request has waited.
+    awaited_end: Offset,
     /// The last leader epoch in which this log was a prefix of the leader's.
     agreed_epoch: Option<LeaderEpoch>,
     /// The number of the log's truncations when the empty log was last seeded with the leader's producer state.
@@ -123,6 +125,8 @@ struct SharedState {
     low_watermark_moved: Notify,
     /// Notified when a flush, also that of a new leader epoch, completes or can no longer complete.
     flush_ended: Notify,
+    /// Notified when a request begins to wait for a sync that may have been put off.
+    sync_awaited: Notify,
     /// Notified when the log is no longer frozen.
     unfrozen: Notify,
     /// The monotonic time, in milliseconds, until which a coordinator waits for the frozen log; otherwise zero.
@@ -158,6 +162,7 @@ impl Partition {
             stalled_batches: Lock::new(LockRank::StalledBatches, SortedMap::new()),
             low_watermark_moved: Notify::new(),
             flush_ended: Notify::new(),
+            sync_awaited: Notify::new(),
             unfrozen: Notify::new(),
             frozen_wait_until_ms: AtomicU64::new(0),
         });
@@ -176,6 +181,7 @@ impl Partition {
                 log: TrackedLog::new(log, changes.clone()),
                 remote: None,
                 may_be_restored: true,
+                awaited_end: Offset::ZERO,
                 agreed_epoch: None,
                 producers_seeded: None,
                 pending_lead_in: None,

@@ -107,7 +107,9 @@ fn context(local: i32) -> (Arc<ReplicaContext>, mpsc::UnboundedReceiver<QueuedIs
     let lag_max = LAG_MAX;
     let expiry = Arc::new(SharedExpiryClock::default());
     let quarantine_permits = vec![Semaphore::new(1)];
+    let disk = Disk::simulated(runtime::simulation::disk::SimDisk::new(0));
     let context = ReplicaContext {
+        syncs: vec![context::DirectorySyncs::new(0, disk, failures.clone())],
         producers: Arc::default(),
         local,
         lag_max,

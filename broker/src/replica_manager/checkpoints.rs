@@ -111,6 +111,7 @@ impl ReplicaManager {
                     self.refresh_cleaner_offsets(dir_index).await;
                     self.delete_old_segments(dir_index, is_due).await;
                     self.write_metadata_checkpoint(dir_index).await;
+                    self.context.syncs[dir_index].journal.drop_discarded().await;
                     start_at = time::now() + LOG_START_INTERVAL;
                     if is_due {
                         self.remove_old_strays(dir_index).await;
@@ -250,7 +251,7 @@ impl ReplicaManager {
         let mut current = directory.checkpoints.lock().await;
         let Checkpoints { recovery_points, first_dirty_offsets, unopened, .. } = &mut *current;
         let partitions = self.replicas_in(dir_index);
-        let Ok(points) = checkpoint_of(&partitions, |replica| Some(replica.log().recovery_point())) else { return };
+        let Ok(points) = checkpoint_of(&partitions, recovery_point_entry) else { return };
         let written = replace(directory, (recovery_points, unopened), points, checkpoint::RECOVERY_POINT).await;
         if written.is_ok() {
             for partition in &partitions {
@@ -386,6 +387,8 @@ impl ReplicaManager {
                 is_clean = false;
             }
         }
+        // The journal has reported its failure.
+        is_clean &= !directory.has_failed() && self.context.syncs[dir_index].journal.close().await.is_ok();
         directory.has_stale_checkpoint.store(false, Ordering::Release);
         self.write_metadata_checkpoint(dir_index).await;
         self.write_high_watermarks(dir_index).await;
@@ -434,6 +437,11 @@ async fn close_log(partition: &Partition) -> Result<(), LogError> {
         Err(_) => return Err(LogError::Offline { directory: partition.directory_name() }),
     };
     durable.await
+}
+
+#[mutant("recovery-point-counts-journal", replica.log().recovery_point() => replica.log().durable_offset())]
+fn recovery_point_entry(replica: &Replica) -> Option<Offset> {
+    Some(replica.log().recovery_point())
 }
 
 fn high_watermark_entry(replica: &Replica) -> Option<Offset> {

@@ -3,6 +3,8 @@
 //! The broker first removes the clean shutdown file from every log directory, and only then opens logs. Otherwise a
 //! crash during loading would look like a clean shutdown at the next start (KAFKA-10471).
 //!
+//! After a crash, it replays the journals of all log directories before it opens any log.
+//!
 //! After a clean shutdown, the broker lists the logs that failed to open or are missing records when it registers
 //! (`CleanShutdownProof`). The controller removes those replicas from the ISR and the ELR. `broker/storage/src/recovery.rs`
 //! recovers each log.
@@ -22,7 +24,7 @@ use crate::clock::wall_now;
 use crate::event::DirectoryAction;
 use crate::partition::{
     Partition, Replica,
-    context::{DirAssignment, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext},
+    context::{DirAssignment, DirectorySyncs, QUARANTINE_COPIES_MAX, QueuedIsrProposal, ReplicaContext},
 };
 use crate::remote_storage::RemoteStorage;
 use crate::throttle::Throttles;
@@ -38,6 +40,7 @@ use runtime::{mutant, reachable, sometimes, task};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use storage::directory::{CleanShutdown, MetaProperties, SubdirectoryKind};
+use storage::journal::{self, ReplayedJournals};
 use storage::log::DirectorySync;
 use storage::{Checkpoint, Log, LogConfig, LogError, RecoveryMode, StrayKind, checkpoint, directory};
 
@@ -133,6 +136,7 @@ struct OpenedDirectory {
     moved_away: SortedSet<(String, PartitionIndex)>,
     /// The names of the logs that an operator has moved here, and whose checkpoint entries could not follow.
     moved_without_checkpoints: SortedSet<String>,
+    replayed: ReplayedJournals,
 }
 
 impl OpenedDirectory {
@@ -140,6 +144,8 @@ impl OpenedDirectory {
     fn recovery_mode(&self, name: &str, recovery_point: Offset) -> RecoveryMode {
         if self.moved_without_checkpoints.contains(name) {
             RecoveryMode::UnknownRecoveryPoint
+        } else if let Some(durable_offset) = self.replayed.durable_offsets.get(name) {
+            RecoveryMode::Unclean { recovery_point: recovery_point.max(*durable_offset) }
         } else if self.shutdown.is_some() && !directory::needs_recovery(&self.directory.disk, name, recovery_point) {
             RecoveryMode::Clean
         } else if self.has_recovery_points || recovery_point > Offset::ZERO {
@@ -162,6 +168,10 @@ impl ReplicaManager {
     /// See [`LogDirLoadError`].
     pub async fn load(config: ReplicaManagerConfig, disks: Vec<Disk>) -> Result<LoadedReplicas, LogDirLoadError> {
         let (mut opened, offline) = open_directories(&config, disks).await?;
+        let disks: Vec<Disk> = opened.iter().map(|opened| opened.directory.disk.clone()).collect();
+        for (opened, replayed) in opened.iter_mut().zip(journal::replay(&disks).await) {
+            opened.replayed = replayed;
+        }
         moved_logs::carry_checkpoints(&mut opened).await;
         moved_logs::note_moves_without_checkpoints(&mut opened).await;
         let (proposals, proposals_rx) = mpsc::unbounded_channel();
@@ -171,7 +181,9 @@ impl ReplicaManager {
         let (failures, failures_rx) = mpsc::unbounded_channel();
         let (checkpoint_requests, checkpoint_requests_rx): (_, Vec<_>) =
             opened.iter().map(|_| mpsc::unbounded_channel()).unzip();
+        let syncs_of = |(number, disk)| DirectorySyncs::new(number, disk, failures.clone());
         let context = Arc::new(ReplicaContext {
+            syncs: disks.into_iter().enumerate().map(syncs_of).collect(),
             local: config.node_id,
             lag_max: config.properties.value(broker_keys::REPLICA_LAG_TIME_MAX_MS),
             syncs_on_one_machine: config.properties.value(broker_keys::GREGOR_SINGLE_MACHINE_SYNC_ENABLE),
@@ -366,6 +378,7 @@ async fn open_directory(
         has_recovery_points,
         moved_away: SortedSet::new(),
         moved_without_checkpoints: SortedSet::new(),
+        replayed: ReplayedJournals::default(),
     }))
 }
 
@@ -380,6 +393,7 @@ async fn load_logs(
     found: &mut Vec<Arc<Partition>>,
     interrupted: &mut Vec<(String, PartitionIndex, usize)>,
 ) -> Result<Vec<(String, PartitionIndex)>, LogError> {
+    opened.replayed.failure.clone().map_or(Ok(()), Err)?;
     let disk = &opened.directory.disk;
     let mut checkpoints = opened.directory.checkpoints.lock().await;
     // A new directory has no recovery points.

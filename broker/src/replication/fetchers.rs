@@ -1,11 +1,14 @@
-//! The replica fetcher manager: assigns each followed partition to the fetcher of its leader, one fetcher per leader.
+//! The replica fetcher manager: assigns each followed partition to a fetcher for its leader.
+//!
+//! A fetcher waits for the syncs of one response before it sends the fetch that reports them. So the partitions that sync
+//! have a fetcher of their own, and the others do not wait for them.
 //!
 //! This module only applies the changes that `replica_manager` sends. It stops a fetcher that has no partitions left.
 
 use super::fetcher::{Fetcher, FetcherConfig, FetcherPartitions};
 use crate::inter_broker::InterBrokerClient;
 use crate::metadata_cache::MetadataCache;
-use crate::partition::context::ReplicaContext;
+use crate::partition::{Partition, context::ReplicaContext};
 use crate::replica_manager::FetcherCommand;
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
@@ -18,9 +21,16 @@ pub struct FetcherManager {
     context: Arc<ReplicaContext>,
     config: Arc<FetcherConfig>,
     changes: mpsc::UnboundedReceiver<FetcherCommand>,
-    running: SortedMap<BrokerId, FetcherHandle>,
-    /// The leader and leader epoch of each followed partition.
-    leaders: SortedMap<TopicPartition, (BrokerId, LeaderEpoch)>,
+    running: SortedMap<FetcherKey, FetcherHandle>,
+    /// The fetcher and the leader epoch of each followed partition.
+    leaders: SortedMap<TopicPartition, (FetcherKey, LeaderEpoch)>,
+}
+
+/// What the partitions of one fetcher have in common.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct FetcherKey {
+    leader: BrokerId,
+    syncs: bool,
 }
 
 struct FetcherHandle {
@@ -86,30 +96,42 @@ impl FetcherManager {
         match change {
             FetcherCommand::Stop { partition } => self.stop(&partition),
             FetcherCommand::Restart => {
-                for (leader, running) in &mut self.running {
-                    *running = FetcherHandle::start(*leader, &self.context, &self.config, running.followed.clone());
+                for (key, running) in &mut self.running {
+                    *running = FetcherHandle::start(key.leader, &self.context, &self.config, running.followed.clone());
                 }
             }
-            FetcherCommand::Follow { partition, leader, leader_epoch } => {
-                let tp = partition.id();
-                let before = self.leaders.get(&tp).copied();
-                if before.is_some_and(|(_, epoch)| epoch > leader_epoch) {
-                    return;
+            FetcherCommand::Follow { partition, leader, leader_epoch, syncs } => {
+                self.follow(partition, FetcherKey { leader, syncs }, leader_epoch);
+            }
+            FetcherCommand::Regroup { partition, syncs } => {
+                if let Some(&(key, leader_epoch)) = self.leaders.get(&partition.id())
+                    && key.syncs != syncs
+                {
+                    runtime::reachable!("a partition moves between the fetchers that do and do not wait for syncs");
+                    self.follow(partition, FetcherKey { syncs, ..key }, leader_epoch);
                 }
-                if before.is_some_and(|(before, _)| before != leader) {
-                    self.stop(&tp);
-                }
-                let start = || FetcherHandle::start(leader, &self.context, &self.config, Arc::default());
-                let running = self.running.entry(leader).or_insert_with(start);
-                running.followed.add(partition, leader_epoch);
-                self.leaders.insert(tp, (leader, leader_epoch));
             }
         }
     }
 
+    fn follow(&mut self, partition: Arc<Partition>, key: FetcherKey, leader_epoch: LeaderEpoch) {
+        let tp = partition.id();
+        let before = self.leaders.get(&tp).copied();
+        if before.is_some_and(|(_, epoch)| epoch > leader_epoch) {
+            return;
+        }
+        if before.is_some_and(|(before, _)| before != key) {
+            self.stop(&tp);
+        }
+        let start = || FetcherHandle::start(key.leader, &self.context, &self.config, Arc::default());
+        let running = self.running.entry(key).or_insert_with(start);
+        running.followed.add(partition, leader_epoch);
+        self.leaders.insert(tp, (key, leader_epoch));
+    }
+
     fn stop(&mut self, partition: &TopicPartition) {
-        let Some((leader, _)) = self.leaders.remove(partition) else { return };
-        if let Some(running) = self.running.get(&leader) {
+        let Some((key, _)) = self.leaders.remove(partition) else { return };
+        if let Some(running) = self.running.get(&key) {
             running.followed.remove(partition);
         }
     }

@@ -4,6 +4,8 @@
 //! the log and its tasks share is kept here, behind a separate, briefly held lock. A task that has started runs to
 //! completion even if its caller stops waiting. If it fails, the log goes offline: an fsync is never retried.
 
+mod tags;
+
 use crate::{error::LogError, event::LogEvent, leader_epochs::LeaderEpochs};
 use collections::SortedMap;
 use protocol::ids::{Offset, TopicPartition, WallMillis};
@@ -23,6 +25,7 @@ use std::{
     },
     task::{Context, Poll},
 };
+use tags::JournalUse;
 
 /// The checkpoint file that stores a log's [`LeaderEpochs`].
 pub(crate) const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
@@ -125,6 +128,16 @@ struct FlushState {
     aux_registered: u64,
     /// The time at which the last task with a target offset was created.
     flushed_at: WallMillis,
+    journal: JournalUse,
+}
+
+impl FlushState {
+    /// Notes the target offset of a new task, and returns the task's id.
+    fn register(&mut self, target: Offset) -> u64 {
+        self.last_task_id += 1;
+        self.running.insert(self.last_task_id, target);
+        self.last_task_id
+    }
 }
 
 /// An auxiliary file that is written once: an index of a closed segment, or a producer snapshot.
@@ -193,6 +206,7 @@ impl Durability {
     /// Takes the log offline without an error, because it is being discarded.
     pub fn go_offline(&self) {
         self.offline.store(true, Ordering::Release);
+        self.on_discarded();
     }
 
     /// Fails while a truncation or a change of the directory is not yet durable.
@@ -204,7 +218,7 @@ impl Durability {
         }
     }
 
-    /// Returns the offset below which the log is durable.
+    /// Returns the offset below which the segments are synced, with their indexes, snapshots and leader epochs.
     pub fn recovery_point(&self) -> Offset {
         self.state.lock().recovery_point
     }
@@ -227,6 +241,7 @@ impl Durability {
     pub fn truncated(&self, to: Offset) {
         let state = &mut *self.state.lock();
         state.recovery_point = state.recovery_point.min(to);
+        state.journal.durable_offset = state.journal.durable_offset.min(to);
         // The tasks in flight started before the truncation.
         for target in state.running.values_mut() {
             *target = (*target).min(to);
@@ -238,6 +253,7 @@ impl Durability {
         let state = &mut *self.state.lock();
         state.running.clear();
         state.aux_files.clear();
+        state.journal.durable_offset = Offset::ZERO;
         // A power loss may still restore the old log.
         state.recovery_point = state.recovery_point.min(at);
     }
@@ -307,15 +323,11 @@ impl Durability {
                 state.flushed_at = WallMillis(runtime::time::wall_now());
             }
             let target = target.filter(|target| *target > state.recovery_point);
-            let running = target.map(|target| {
-                state.last_task_id += 1;
-                state.running.insert(state.last_task_id, target);
-                state.last_task_id
-            });
+            let running = target.map(|target| state.register(target));
             let dir = (dir && state.dir_durable < state.dir_changed).then_some(state.dir_changed);
             (epochs && state.epochs_durable < state.epochs_changed, dir, running, aux_files)
         };
-        let is_blocked = self.sync_pending.load(Ordering::Acquire);
+        let is_blocked = self.sync_pending.load(Ordering::Acquire) || self.state.lock().journal.has_stale_tags();
         if files.is_empty() && !epochs && dir.is_none() && running.is_none() && !is_last && !is_blocked {
             return SyncTask::done();
         }
@@ -382,6 +394,9 @@ impl Durability {
         for sync in syncs {
             sync.await.map_err(|error| LogError::io("sync", &self.directory, error))?;
         }
+        if !self.sync_pending.load(Ordering::Acquire) {
+            self.remove_stale_tags().await?;
+        }
         if let Some(dir_version) = dir_version {
             self.sync_dir(dir_version).await?;
         }
@@ -438,6 +453,7 @@ impl Durability {
         };
         // The directory comes first, or a crash could leave the truncated file followed by the deleted segments.
         self.sync_dir(barrier).await?;
+        self.remove_stale_tags().await?;
         if let Some((file, length)) = &truncation {
             self.truncate_file(file, *length).await?;
         }
@@ -474,20 +490,20 @@ impl Durability {
         Ok(())
     }
 
-    /// Completes a task that also fsynced the auxiliary files numbered up to `aux_count`. The task fails if a
-    /// concurrent one failed: the kernel reports a write error only to the first caller, and the dropped pages may have
-    /// been this task's.
+    /// Returns the result of a task. It fails if a concurrent one failed: the kernel reports a write error only to the
+    /// first caller, and the dropped pages may have been this task's.
     #[mutant("failed-sync-is-ignored", is_discarded => is_discarded || done.is_err())]
-    fn end(&self, running: Option<u64>, aux_count: u64, done: Result<(), LogError>) -> Result<(), LogError> {
+    fn result_of_task(&self, done: Result<(), LogError>) -> Result<(), LogError> {
         let has_failed = self.failed.load(Ordering::Acquire);
         // Errors on a discarded log are ignored, because its directory may have been renamed.
         let is_discarded = self.is_offline() && !has_failed;
         let done = if is_discarded { Ok(()) } else { done };
-        let done = if done.is_ok() && has_failed {
-            Err(LogError::Offline { directory: self.directory.clone() })
-        } else {
-            done
-        };
+        if done.is_ok() && has_failed { Err(LogError::Offline { directory: self.directory.clone() }) } else { done }
+    }
+
+    /// Completes a task that also fsynced the auxiliary files numbered up to `aux_count`.
+    fn end(&self, running: Option<u64>, aux_count: u64, done: Result<(), LogError>) -> Result<(), LogError> {
+        let done = self.result_of_task(done);
         let target = {
             let state = &mut *self.state.lock();
             if done.is_ok() {

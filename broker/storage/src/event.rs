@@ -170,6 +170,13 @@ pub enum LogEvent {
         /// The offset after the last durable record.
         up_to: Offset,
     },
+    /// A sync of the journal made all records below `up_to` durable.
+    Journaled {
+        /// The partition whose log has handed them to the journal.
+        partition: TopicPartition,
+        /// The offset after the last durable record.
+        up_to: Offset,
+    },
     /// A write or an fsync failed. The log must not be written again until it is reopened.
     Failed {
         /// The partition whose log had the I/O error.
@@ -272,6 +279,7 @@ impl Event for LogEvent {
             Self::Emptying { .. } => "log-emptying",
             Self::Restarted { .. } => "log-restarted",
             Self::Synced { .. } => "log-synced",
+            Self::Journaled { .. } => "log-journaled",
             Self::Failed { .. } => "log-failed",
             Self::StartAdvanced { .. } => "log-start-advanced",
             Self::Cleaned { .. } => "log-cleaned",
@@ -316,6 +324,7 @@ impl Event for LogEvent {
             | Self::TailVerified { partition: tp, from: offset }
             | Self::Failed { partition: tp, writing: offset }
             | Self::Synced { partition: tp, up_to: offset }
+            | Self::Journaled { partition: tp, up_to: offset }
             | Self::StartAdvanced { partition: tp, to: offset, .. } => {
                 partition(into, tp);
                 into.i64(offset.0);

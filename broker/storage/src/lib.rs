@@ -74,6 +74,7 @@ pub mod directory;
 pub mod error;
 pub mod event;
 pub mod inspection;
+pub mod journal;
 pub mod leader_epochs;
 pub mod log;
 pub mod producer_state;

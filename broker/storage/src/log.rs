@@ -6,7 +6,8 @@
 //! **Failure.** After a failed write or fsync the on-disk state is unknown. The log goes offline immediately, and
 //! rejects all changes until it is reopened.
 //!
-//! **Durability.** All records below [`Log::recovery_point`] are durable. After a crash, recovery rescans from the
+//! **Durability.** All records below [`Log::durable_offset`] are durable, and those below [`Log::recovery_point`] without the
+//! [journal](crate::journal). After a crash, recovery rescans from the
 //! last segment that starts below the checkpointed recovery point, and assumes that closed segments are durable below that
 //! offset. A segment is therefore rolled only once that assumption holds, which matters after a truncation.
 
@@ -333,6 +334,7 @@ impl Log {
     }
 
     fn open_next_segment(&mut self, now: WallMillis) -> Result<(), LogError> {
+        self.durability.make_tag_stale();
         let closed = self.active_base_offset();
         let base_offset = self.log_end_offset();
         let disk = self.disk.clone();
@@ -431,6 +433,7 @@ impl Log {
         // Aborts a running compaction, whose thread would delay the exit of the process.
         self.cancel_compaction();
         self.check_online()?;
+        self.durability.leave_journal();
         if self.is_read_only {
             return Ok(self.flush());
         }

@@ -1,6 +1,6 @@
 //! The marker files in a partition directory. Their names say what they mark, so they need no checksum.
 
-use crate::{error::LogError, recovery::remove_if_present};
+use crate::{error::LogError, journal::JournalTag, recovery::remove_if_present};
 use protocol::{
     ids::{LeaderEpoch, Offset},
     internal::{CompactionState, Expiry},
@@ -14,6 +14,8 @@ pub(crate) enum Marker {
     Compacted,
     /// What compaction has removed. The name has the numbers, so a rename changes them atomically.
     Compaction(CompactionState),
+    /// The journal of the log directory may have records that a segment lacks.
+    Journal(JournalTag),
     /// The log stands in for one that the broker cannot find: see [`crate::placeholder`].
     Placeholder,
     /// The log was truncated to this offset, from which on the checkpointed recovery point does not apply.
@@ -25,6 +27,9 @@ pub(crate) enum Marker {
 impl Marker {
     /// Parses a file name.
     pub fn parse(name: &str) -> Option<Self> {
+        if let Some(tag) = JournalTag::parse(name) {
+            return Some(Self::Journal(tag));
+        }
         if let Some(offset) = name.strip_suffix(".truncated") {
             return Some(Self::Truncated(Offset(offset.parse().ok()?)));
         }
@@ -52,6 +57,7 @@ impl Marker {
                 let source_id = source_id.map(|id| format!("{id:x}")).unwrap_or_default();
                 format!("{compacted_below}-{below}-{id:x}-{leader_epoch}-{clean_below}-{source_id}.compaction")
             }
+            Self::Journal(tag) => tag.name(),
             Self::Placeholder => "placeholder".to_owned(),
             Self::Truncated(Offset::ZERO) => "truncated".to_owned(),
             Self::Truncated(offset) => format!("{offset}.truncated"),

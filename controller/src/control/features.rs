@@ -6,7 +6,7 @@ use super::draft::MetadataDraft;
 use super::operations::ControllerFeatures;
 use collections::SortedMap;
 use metadata::image::{
-    FIXED_FEATURES, KRAFT_VERSION, METADATA_VERSION, supported_features, supported_metadata_versions,
+    FIXED_FEATURES, JOURNAL_VERSION, KRAFT_VERSION, METADATA_VERSION, supported_features, supported_metadata_versions,
 };
 use metadata::record::{FeatureRange, Record};
 use protocol::error_code::ErrorCode;
@@ -141,6 +141,9 @@ fn update_one(
     }
     if level < current && [METADATA_VERSION, KRAFT_VERSION].contains(&name) {
         return reject("Refusing to perform the requested downgrade because it might delete metadata information.");
+    }
+    if level < current && name == JOURNAL_VERSION {
+        return reject("Refusing to perform the requested downgrade because an earlier build would ignore a journal.");
     }
     if level != current {
         if let Some(why) = controllers.iter().find_map(|(id, features)| objection(*id, *features, name, level)) {

@@ -116,12 +116,13 @@ impl Fixture {
             .with_name(StrBytes::from_static_str(protocol::transaction::TRANSACTION_VERSION))
             .with_max_supported_version(2);
         let shares = transactions.clone().with_name(StrBytes::from_static_str(metadata::image::SHARE_VERSION));
+        let journal = transactions.clone().with_name(StrBytes::from_static_str(metadata::image::JOURNAL_VERSION));
         BrokerRegistrationRequest::default()
             .with_broker_id(WireBrokerId(id))
             .with_cluster_id(StrBytes::from_static_str(CLUSTER))
             .with_incarnation_id(incarnation(id, start))
             .with_listeners(vec![listener])
-            .with_features(vec![feature, transactions, shares])
+            .with_features(vec![feature, transactions, shares, journal])
             .with_log_dirs(vec![Uuid::from_u128(1_000 + id as u128)])
             .with_previous_broker_epoch(previous.unwrap_or(-1))
     }

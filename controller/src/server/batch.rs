@@ -232,12 +232,13 @@ mod tests {
         let feature = Feature::default().with_name(text("metadata.version")).with_max_supported_version(i16::MAX);
         let transactions = feature.clone().with_name(text("transaction.version"));
         let shares = feature.clone().with_name(text("share.version"));
+        let journal = feature.clone().with_name(text("gregor.journal.version"));
         BrokerRegistrationRequest::default()
             .with_broker_id(1.into())
             .with_cluster_id(text("c"))
             .with_incarnation_id(Uuid::from_u128(1))
             .with_listeners(vec![listener])
-            .with_features(vec![feature.with_min_supported_version(1), transactions, shares])
+            .with_features(vec![feature.with_min_supported_version(1), transactions, shares, journal])
             .with_log_dirs(vec![Uuid::from_u128(1 << 100)])
     }
 

@@ -137,12 +137,13 @@ impl FakeBroker {
             .with_max_supported_version(i16::MAX);
         let transactions = feature.clone().with_name(text("transaction.version"));
         let shares = feature.clone().with_name(text("share.version"));
+        let journal = feature.clone().with_name(text("gregor.journal.version"));
         let request = BrokerRegistrationRequest::default()
             .with_broker_id(self.id.into())
             .with_cluster_id(text(CLUSTER))
             .with_incarnation_id(self.incarnation_id.0)
             .with_listeners(vec![listener])
-            .with_features(vec![feature, transactions, shares])
+            .with_features(vec![feature, transactions, shares, journal])
             .with_log_dirs(vec![uuid::Uuid::from_u128(1 << 100 | self.id.0 as u128)])
             .with_previous_broker_epoch(self.epoch.0);
         let mut last = String::new();

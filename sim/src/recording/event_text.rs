@@ -117,6 +117,7 @@ fn log(event: &LogEvent) -> EventText {
         LogEvent::Emptying { partition, at } => text(partition, format!("starts to reset its log to {at}")),
         LogEvent::Restarted { partition, at } => text(partition, format!("resets its log to {at}")),
         LogEvent::Synced { partition, up_to } => text(partition, format!("has synced up to {up_to}")),
+        LogEvent::Journaled { partition, up_to } => text(partition, format!("has synced up to {up_to} in its journal")),
         LogEvent::Failed { partition, .. } => text(partition, "fails to write its log".into()),
         LogEvent::StartAdvanced { partition, to, .. } => text(partition, format!("advances log start to {to}")),
         LogEvent::Cleaned { partition, from, to, batches } => {

@@ -99,7 +99,8 @@ struct StoredFile {
 /// If a file is of no known kind.
 fn stored_files(disk: &SimDisk) -> SortedMap<String, Vec<StoredFile>> {
     let mut found: SortedMap<String, Vec<StoredFile>> = SortedMap::new();
-    for path in disk.files() {
+    let paths = disk.files();
+    for path in paths.iter().filter(|path| !super::file_kinds::is_journaled(path, &paths)).cloned() {
         let kind = FileKind::of(&path).unwrap_or_else(|| panic!("add {path} to sim/src/world/file_kinds.rs"));
         let bytes = disk.written(&path).unwrap_or_default();
         if !bytes.is_empty() && !matches!(kind, FileKind::Spared(_)) {

@@ -15,6 +15,7 @@ use storage::{
     checkpoint, directory,
     event::{LocatedLogEvent, LogEvent},
     inspection::{LogClaim, Rewrite, ShownLog},
+    journal::{JOURNAL, format::BLOCK_BYTES},
 };
 
 const RAFT_DIRECTORY: &str = "__cluster_metadata-0";
@@ -59,6 +60,9 @@ impl FileInspector {
                 (partition, LogAction::FirstAppends { base_offset, root: disk.image("")? })
             }
             LogEvent::Synced { partition, up_to } => (partition, LogAction::Flushes(up_to)),
+            LogEvent::Journaled { partition, up_to } => {
+                (partition, LogAction::Journals { up_to, journal: stable_journal(disk) })
+            }
             LogEvent::TruncationSynced { partition } => (partition, LogAction::EndsTruncation),
             LogEvent::Cleaned { partition, to, .. } => (partition, LogAction::SwapsCleanedSegment(to)),
             _ => return None,
@@ -141,6 +145,17 @@ impl FileInspector {
         let snapshot = snapshot.and_then(|file| controller::raft_snapshot_end(&file.bytes));
         Some(Promise::Raft(action, DurableRaftState { log: replay.log, snapshot }))
     }
+}
+
+/// Returns the journal of a disk, with zeroes in each block that a power loss could change.
+fn stable_journal(disk: &SimDisk) -> Vec<u8> {
+    let (Some(mut durable), Some(written)) = (disk.durable(JOURNAL), disk.written(JOURNAL)) else { return Vec::new() };
+    for (block, current) in durable.chunks_mut(BLOCK_BYTES).zip(written.chunks(BLOCK_BYTES)) {
+        if block != current {
+            block.fill(0);
+        }
+    }
+    durable
 }
 
 fn in_use(

@@ -64,6 +64,8 @@ const TABLE: &[(&str, FileKind)] = &[
     ("*truncated", MARKER),
     ("unrecovered", MARKER),
     ("*.compaction", MARKER),
+    ("*.journal", MARKER),
+    ("journal", Spared("damage counts as that of the segments which lack the bytes, and unit tests cover it")),
     ("*.cleaned", UNUSED),
     ("*.deleted", UNUSED),
     ("*.tmp", UNUSED),
@@ -72,6 +74,13 @@ const TABLE: &[(&str, FileKind)] = &[
     ("bootstrap.properties", Spared("it matters only to a controller with an empty log, which others vouch for")),
     ("reserved-space", Spared("nothing reads the file")),
 ];
+
+/// Returns whether `path` is a segment with entries in the journal, whose replay would undo a corruption.
+pub fn is_journaled(path: &str, all_paths: &[String]) -> bool {
+    let Some((directory, name)) = path.rsplit_once('/') else { return false };
+    let tag_of = |other: &String| storage::journal::JournalTag::parse(other.strip_prefix(directory)?.strip_prefix('/')?);
+    all_paths.iter().filter_map(tag_of).any(|tag| crate::event::segment_base(name) == Some(tag.segment))
+}
 
 impl FileKind {
     /// Returns the kind of the file at `path`, if the table has it.

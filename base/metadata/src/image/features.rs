@@ -19,6 +19,10 @@ pub const KRAFT_VERSION: &str = "kraft.version";
 pub const SHARE_VERSION: &str = "share.version";
 /// The highest level of [`SHARE_VERSION`], at which a new cluster starts.
 pub const SHARE_VERSION_MAX: i16 = 2;
+/// The feature that lets brokers use a journal at level 1. Earlier builds would ignore one, and cannot register then.
+pub const JOURNAL_VERSION: &str = "gregor.journal.version";
+/// The highest level of [`JOURNAL_VERSION`].
+pub const JOURNAL_VERSION_MAX: i16 = 1;
 /// Kafka's features that gregor always has at level 1: eligible leader replicas (KIP-966), the consumer group protocol
 /// (KIP-848) and streams groups (KIP-1071). They are reported to clients, but are neither stored nor part of a broker's
 /// registration.
@@ -33,12 +37,13 @@ pub fn supported_metadata_versions(properties: &Properties) -> FeatureRange {
 }
 
 /// Returns the features that a node supports, given its levels of [`METADATA_VERSION`].
-pub fn supported_features(metadata_versions: FeatureRange) -> [SupportedFeature; 4] {
+pub fn supported_features(metadata_versions: FeatureRange) -> [SupportedFeature; 5] {
     [
         SupportedFeature { name: METADATA_VERSION, min: metadata_versions.min, max: metadata_versions.max },
         SupportedFeature { name: TRANSACTION_VERSION, min: 0, max: TransactionVersion::LATEST.level() },
         SupportedFeature { name: KRAFT_VERSION, min: 0, max: 1 },
         SupportedFeature { name: SHARE_VERSION, min: 0, max: SHARE_VERSION_MAX },
+        SupportedFeature { name: JOURNAL_VERSION, min: 0, max: JOURNAL_VERSION_MAX },
     ]
 }
 
@@ -122,6 +127,11 @@ impl FeaturesImage {
     /// Returns whether [`SHARE_VERSION`] enables dead-letter topics.
     pub fn has_dead_letters(&self) -> bool {
         self.level(SHARE_VERSION) >= Some(2)
+    }
+
+    /// Returns whether [`JOURNAL_VERSION`] lets brokers use a journal.
+    pub fn has_journal(&self) -> bool {
+        self.level(JOURNAL_VERSION) >= Some(1)
     }
 
     /// Returns all finalized features, ordered by name.

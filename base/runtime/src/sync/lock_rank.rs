@@ -142,6 +142,8 @@ lock_order! {
     ChangedReplicas;
     /// What a log has synced, which an append updates under its partition's lock.
     Durability,
+    /// The next round of a log directory's journal, and the schedule of its syncs.
+    Journal,
     /// The ledger and the history of `gregor verify`.
     Verification,
     /// Each lock of the console.

@@ -253,6 +253,9 @@ impl Replica {
             self.on_append_error(error);
         }
         let appended = appended?;
+        if acks == Acks::All {
+            self.await_sync_of(appended.last_offset);
+        }
         let flush = self.flush_if_needed(appended.base_offset);
         sometimes!(appended.duplicate, "producer retried a batch that was already appended");
         if !appended.duplicate {
@@ -290,7 +293,7 @@ impl Replica {
         self.traffic.bytes_in.add(batches.len() as u64);
 
         let brokers = self.context.brokers_of(self.id);
-        self.state.on_synced(self.log.recovery_point());
+        self.state.on_synced(self.log.durable_offset());
         let high_watermark = self.state.on_leader_append(self.log.log_end_offset(), monotonic_now(), &brokers);
         self.flush_if_sync_required();
         self.purgatory.wake_followers();

@@ -290,7 +290,7 @@ impl Replica {
             synced_offset: fetch.synced_offset,
         });
         let start = self.state.follower_progress().and_then(|progress| progress.log_start_offset_of(fetch.follower));
-        self.state.on_synced(self.log.recovery_point());
+        self.state.on_synced(self.log.durable_offset());
         let effects = self.state.on_follower_fetch(fetch, monotonic_now(), &self.context.brokers_of(self.id));
         if start != Some(fetch.log_start_offset) {
             self.shared.low_watermark_moved.notify_waiters();

@@ -1,6 +1,9 @@
 //! Periodic flushes, and forced flushes, which must complete before a record is committed. `flush.messages` forces
 //! one, and so does an ISR on one machine (`broker/src/partition/state/one_machine.rs`).
 //!
+//! A forced flush goes through the journal of the log directory where it can (`broker/storage/src/journal.rs`). If no
+//! request waits for it, it may be [put off](crate::partition::sync_schedule) for a moment.
+//!
 //! A replica runs at most one flush at a time, which covers everything appended before it started. The flush has its
 //! own task, so its error reaches the replica even if the request is cancelled. An append that triggers a flush is
 //! committed only once it is durable on this replica, as in Kafka, which flushes before the append returns
@@ -10,15 +13,28 @@ use super::{Partition, Replica};
 use crate::clock::wall_now;
 use crate::partition::acknowledgement::{AckError, FlushWait};
 use crate::partition::changes::Job;
-use protocol::ids::{Offset, WallMillis};
+use crate::partition::isr::BrokerLookup;
+use protocol::ids::{BrokerId, Offset, WallMillis};
 use runtime::sync::oneshot;
 use runtime::task::JoinHandle;
-use runtime::{mutant, task};
+use runtime::time::{self, Instant};
+use runtime::{mutant, reachable, task};
 use std::sync::Arc;
-use storage::SyncTask;
+use storage::{LogConfig, SyncTask};
 
 /// A time at which every `flush.ms` has passed, except for the default, which means never.
 const FAR_FUTURE: WallMillis = WallMillis(i64::MAX - 1);
+
+/// A forced flush, and the index of the log directory in which it runs.
+struct StartedFlush {
+    task: SyncTask,
+    directory: usize,
+}
+
+enum NextFlush {
+    Started(StartedFlush),
+    At(Instant),
+}
 
 /// A handle for awaiting the flush of appended records.
 #[derive(Debug)]
@@ -40,7 +56,7 @@ impl PendingFlush {
                 if replica.is_offline() {
                     return Err(AckError::Offline);
                 }
-                if let Some(result) = self.wait.result(&replica.activity, replica.log.recovery_point()) {
+                if let Some(result) = self.wait.result(&replica.activity, replica.log.durable_offset()) {
                     return result;
                 }
             }
@@ -96,7 +112,7 @@ impl Replica {
 
     /// Returns whether the number of unflushed records has reached `flush.messages`.
     pub(super) fn needs_flush(&self) -> bool {
-        let unflushed = self.log.log_end_offset().0 - self.log.recovery_point().0;
+        let unflushed = self.log.log_end_offset().0 - self.log.durable_offset().0;
         u64::try_from(unflushed).is_ok_and(|unflushed| unflushed >= self.log.config().flush_messages)
     }
 
@@ -151,6 +167,13 @@ impl Replica {
         (!is_catching_up).then(|| self.pending_flush())
     }
 
+    /// Returns whether this replica, as a follower, will have to sync what it fetches while the partition has this ISR.
+    pub fn syncs_as_follower(&self, isr: &[BrokerId]) -> bool {
+        let brokers = isr.iter().copied().chain([self.context.local]);
+        self.log.config().flush_messages < LogConfig::default().flush_messages
+            || self.context.brokers_of(self.id).must_sync(brokers)
+    }
+
     /// Starts a flush if this leader counts only synced records, and has others.
     pub(super) fn flush_if_sync_required(&mut self) {
         if self.state.lacks_sync() {
@@ -166,8 +189,38 @@ impl Replica {
     /// Starts a flush of the whole log unless one is running. A running flush starts the next one if needed.
     pub(super) fn begin_flush(&mut self) {
         if self.activity.begin_flush() {
-            task::spawn_critical("log-flush", self.partition().flush(self.log.flush(), self.directory()));
+            task::spawn_critical("log-flush", self.partition().flush(self.next_flush()));
         }
+    }
+
+    /// Notes that a request waits for the commit of `offset`, so that no sync of it is put off.
+    pub(super) fn await_sync_of(&mut self, offset: Offset) {
+        let was_awaited = self.is_sync_awaited();
+        self.awaited_end = self.awaited_end.max(offset.plus(1));
+        if !was_awaited && self.activity.is_flushing() {
+            self.shared.sync_awaited.notify_waiters();
+        }
+    }
+
+    /// Returns whether anything but consumers waits for the next sync. A follower cannot know, and assumes so.
+    fn is_sync_awaited(&self) -> bool {
+        !self.state.requires_sync() || self.awaited_end > self.log.durable_offset() || self.needs_flush()
+    }
+
+    fn next_flush(&self) -> NextFlush {
+        if !self.is_sync_awaited() {
+            let now = time::now();
+            let start = self.context.syncs[self.directory()].schedule.lock().start_time(now);
+            if start > now {
+                return NextFlush::At(start);
+            }
+        }
+        NextFlush::Started(self.start_flush())
+    }
+
+    fn start_flush(&self) -> StartedFlush {
+        let directory = self.directory();
+        StartedFlush { task: self.log.sync_records(self.context.journal(directory)), directory }
     }
 }
 
@@ -194,10 +247,32 @@ impl Partition {
         false
     }
 
-    /// Awaits a flush in this log directory, and starts further ones for as long as they are required.
-    async fn flush(self: Arc<Self>, mut flush: SyncTask, mut directory: usize) {
+    /// Starts a flush at `start`, or as soon as a request waits for it. Returns `None` if the replica has gone offline.
+    async fn start_flush_at(&self, start: Instant) -> Option<StartedFlush> {
+        reachable!("a sync for which no producer waits is put off");
+        let awaited = self.shared.sync_awaited.notified();
+        if !self.lock().ok()?.is_sync_awaited() {
+            let _ = time::timeout_at(start, awaited).await;
+        }
+
+        let mut replica = self.lock().ok()?;
+        if replica.is_offline() {
+            replica.activity.end_flush();
+            self.shared.flush_ended.notify_waiters();
+            return None;
+        }
+        Some(replica.start_flush())
+    }
+
+    /// Awaits a flush, and starts further ones for as long as they are required.
+    async fn flush(self: Arc<Self>, mut next: NextFlush) {
         loop {
-            let flushed = flush.await;
+            let started = match next {
+                NextFlush::Started(started) => Some(started),
+                NextFlush::At(start) => self.start_flush_at(start).await,
+            };
+            let Some(StartedFlush { task, directory }) = started else { return };
+            let flushed = task.await;
             let Ok(mut replica) = self.lock() else { return };
             if let Err(error) = flushed
                 && directory == self.directory()
@@ -209,7 +284,7 @@ impl Partition {
             }
 
             let needs_flush = replica.needs_flush();
-            let flushed_to = replica.log.recovery_point();
+            let flushed_to = replica.log.durable_offset();
             replica.state.on_flushed(needs_flush.then_some(flushed_to));
             replica.reevaluate();
             self.shared.flush_ended.notify_waiters();
@@ -218,8 +293,7 @@ impl Partition {
                 replica.activity.end_flush();
                 return;
             }
-            flush = replica.log.flush();
-            directory = self.directory();
+            next = replica.next_flush();
         }
     }
 }

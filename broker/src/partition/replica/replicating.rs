@@ -113,7 +113,7 @@ impl Replica {
             log_start_offset: self.first_local_offset(),
             stored_start_offset: self.stored_start_offset(),
             high_watermark: self.state.high_watermark(),
-            synced_offset: self.context.syncs_on_one_machine.then_some(self.log.recovery_point()),
+            synced_offset: self.context.syncs_on_one_machine.then_some(self.log.durable_offset()),
         })
     }
 

@@ -153,7 +153,7 @@ impl Replica {
         let durable = if self.activity.is_syncing() { self.log.flush() } else { SyncTask::done() };
         let checkpoint = self.checkpoint_before_leading();
         // Records that were replicated but not flushed must not be committed yet.
-        let flushed_to = self.log.recovery_point();
+        let flushed_to = self.log.durable_offset();
         drop(self.flush_if_needed(flushed_to));
         UpdateResult::Elected(PendingElection {
             partition: self.partition(),
@@ -242,7 +242,7 @@ impl Replica {
     /// Re-evaluates the high watermark and ISR expansion after their inputs may have changed.
     pub(super) fn reevaluate(&mut self) {
         let required_sync = self.state.requires_sync();
-        self.state.on_synced(self.log.recovery_point());
+        self.state.on_synced(self.log.durable_offset());
         let effects = self.state.reevaluate(monotonic_now(), &self.context.brokers_of(self.id));
         if self.state.requires_sync() && !required_sync {
             // Their responses must ask the followers to sync.
@@ -353,7 +353,7 @@ impl Replica {
         }
         let brokers = self.context.brokers_of(self.id);
         let high_watermark = self.state.high_watermark();
-        self.state.on_synced(self.log.recovery_point());
+        self.state.on_synced(self.log.durable_offset());
         let Some(effects) = self.state.on_epoch_durable(leader_epoch, monotonic_now(), &brokers) else { return };
         let progress = self.state.follower_progress().expect("the replica has just become the leader");
         sometimes!(self.state.has_stale_high_watermark(), "a new leader starts with a stale high watermark");

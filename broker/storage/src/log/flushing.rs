@@ -2,14 +2,20 @@
 
 use super::Log;
 use crate::durability::{SyncPlan, SyncTask};
-use crate::{error::LogError, markers::Marker};
+use crate::{error::LogError, journal::Journal, markers::Marker};
 use protocol::ids::{Offset, WallMillis};
 use runtime::mutant;
+use std::sync::Arc;
 
 impl Log {
-    /// Returns the offset below which the log is durable, for the recovery point checkpoint.
+    /// Returns the offset below which the log's own files are synced, for the recovery point checkpoint.
     pub fn recovery_point(&self) -> Offset {
         self.durability.recovery_point()
+    }
+
+    /// Returns the offset below which a power loss takes no record, because the segments or the journal have them.
+    pub fn durable_offset(&self) -> Offset {
+        self.durability.durable_offset()
     }
 
     /// Records the value that the recovery point checkpoint now contains for this log. `stored_first_dirty` is the value
@@ -74,14 +80,16 @@ impl Log {
     /// point too high, or `flush.messages` or `flush.ms` is reached.
     pub fn is_flush_due(&self, now: WallMillis) -> bool {
         let unflushed = self.log_end_offset().0 - self.durability.recovery_point().0;
+        let at_risk = (self.log_end_offset().0 - self.durable_offset().0).max(0) as u64;
+        let flushed_ms_ago = now.0.saturating_sub(self.durability.flushed_at().0).max(0) as u64;
         let early = runtime::buggify!("early-log-flush");
         unflushed > 0
             && (self.active().base_offset > self.recovery_point()
                 || self.active().base_offset == self.recovery_point() && self.segments.len() > 1
                 || self.is_checkpoint_ahead()
                 || early
-                || unflushed as u64 >= self.config.flush_messages
-                || now.0.saturating_sub(self.durability.flushed_at().0).max(0) as u64 >= self.config.flush_ms)
+                || at_risk >= self.config.flush_messages
+                || at_risk > 0 && flushed_ms_ago >= self.config.flush_ms)
     }
 
     /// Returns a task that checkpoints the leader epochs. If the disk is full it fails, but the log stays online.
@@ -92,6 +100,22 @@ impl Log {
     /// Returns a task that makes all current records durable and then advances [`Self::recovery_point`].
     pub fn flush(&self) -> SyncTask {
         self.durability.task(self.flush_plan())
+    }
+
+    /// Returns a task that makes all current records durable and then advances [`Self::durable_offset`]. It uses the
+    /// journal where it can, and is otherwise a [flush](Self::flush).
+    pub fn sync_records(&self, journal: Option<&Arc<Journal>>) -> SyncTask {
+        // A log that is behind its checkpoint cannot roll until it is flushed.
+        let Some(journal) = journal.filter(|_| !self.is_checkpoint_ahead() && !self.is_read_only) else {
+            return self.flush();
+        };
+        if self.durable_offset() >= self.log_end_offset() {
+            return self.durability.task(SyncPlan::default());
+        }
+        self.durability.journal(journal, self.active()).unwrap_or_else(|| {
+            self.durability.tag_before_flush(journal, self.active());
+            self.flush()
+        })
     }
 
     /// Like [`Self::flush`], for a flush that nothing waits for. If the disk has no space for the leader epochs, the task

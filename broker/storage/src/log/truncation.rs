@@ -48,6 +48,7 @@ impl Log {
             return self.truncate_fully_and_start_at(offset);
         }
         self.abort_compaction(offset);
+        self.durability.make_tag_stale();
         let mut truncated = self.segments.iter().filter(|segment| segment.end_offset > offset);
         let removes_markers = truncated.any(|segment| segment.transaction_index.has_markers());
         // Without the marker, recovery would take what the recovery point and the snapshots still cover for damage.
@@ -228,6 +229,7 @@ impl Log {
     fn restart_at(&mut self, offset: Offset, now: WallMillis) -> Result<(), LogError> {
         self.abort_compaction(offset);
         self.mark_truncated(Offset::ZERO)?;
+        self.durability.remove_tags_now()?;
         file_order::order_changes(&self.disk, &self.directory)?;
         // Delete the epoch checkpoint before any segment: otherwise it would make recovery treat the deleted segments
         // as lost.

@@ -40,7 +40,21 @@ impl LogLoader {
         let is_orphan = |(base, _): &(Offset, String)| bases.binary_search(base).is_err();
         self.orphans = indexes.into_iter().filter(is_orphan).collect();
         self.remove_higher_truncation_markers()?;
+        self.remove_journal_tags()?;
         Ok(bases)
+    }
+
+    /// The journal has been replayed. Recovery may now cut the segment, and a journal on a disk that returns later must not
+    /// write to it.
+    #[runtime::mutant("recovery-keeps-journal-tag", matches!(marker, Marker::Journal(_)) => false)]
+    fn remove_journal_tags(&mut self) -> Result<(), LogError> {
+        for marker in &self.markers {
+            if matches!(marker, Marker::Journal(_)) {
+                marker.remove(&self.disk, &self.directory)?;
+                self.dir_changed = true;
+            }
+        }
+        Ok(())
     }
 
     /// A power loss can undo the removal of one marker and keep the creation of the next. A log knows only the lowest.

@@ -2,6 +2,7 @@
 //! that contains all synced records.
 
 use crate::support::*;
+use gregor_storage::journal::Journal;
 use gregor_storage::{AppendError, Log, LogConfig, LogError, RecoveryMode, directory};
 use protocol::ids::{LeaderEpoch, Offset, ProducerId, WallMillis};
 use runtime::{
@@ -9,7 +10,7 @@ use runtime::{
     simulation::{self, disk::DiskFaults, now_ns, sleep_until_ns},
     sync::oneshot,
 };
-use std::future::Future;
+use std::{future::Future, sync::Arc};
 
 /// The states that the log has had since its last complete flush.
 struct History {
@@ -82,8 +83,8 @@ impl PowerFailure {
     }
 }
 
-/// Runs random leader and follower operations: appends, rolls, flushes and truncations. Stops at a power loss or a disk
-/// error.
+/// Runs random leader and follower operations: appends, rolls, flushes, syncs through the journal and truncations.
+/// Stops at a power loss or a disk error.
 async fn script(disk: &Disk, device: &simulation::disk::SimDisk, seed: u64, power: &mut PowerFailure) -> History {
     let mut log = create(disk, tiny_config()).await;
     if seed % 4 == 1 {
@@ -97,9 +98,13 @@ async fn script(disk: &Disk, device: &simulation::disk::SimDisk, seed: u64, powe
     }
     let empty = LogModel::default();
     let mut history = History { states: vec![empty.clone()], durable: Some(empty), stored_recovery_point: Offset(0) };
+    let journal = Journal::new(disk.clone(), || {});
     let mut epoch = 0;
     for step in 0..60 {
         let done = take_step(&mut log, &mut history, &mut epoch, step, seed, power).await;
+        if seed % 8 >= 4 && step % 5 != 0 && done.is_ok() && !power.lost_power {
+            sync_records(&log, &journal, &mut history, power).await;
+        }
         if power.lost_power || done.is_err() {
             power.lost_power = true;
             break;
@@ -191,6 +196,14 @@ async fn take_step(
     Ok(())
 }
 
+async fn sync_records(log: &Log, journal: &Arc<Journal>, history: &mut History, power: &mut PowerFailure) {
+    let model = history.model().clone();
+    if power.completes(log.sync_records(Some(journal))).await {
+        history.flushed(model);
+        assert_eq!(log.durable_offset(), log.log_end_offset());
+    }
+}
+
 fn check(log: &Log, history: &History) -> LogModel {
     assert!(!log.is_damaged(), "a crash causes no damage: {:?}", log.damage());
     let found = LogModel::from_log(log);
@@ -214,27 +227,26 @@ async fn run_with_power_loss(disk: Disk, device: simulation::disk::SimDisk, seed
     let power = PowerFailure { fail_at, tasks: 0, lost_power: false, within };
     let (history, lost_power) = run_script(&disk, &device, seed, power).await;
     device.power_loss();
-    let recovery = RecoveryMode::Unclean { recovery_point: history.stored_recovery_point };
 
     // In some runs, the power fails again during recovery.
     if seed.is_multiple_of(3) {
         let until = now_ns() + simulation::draw("within", seed, 1) % 4_000_000;
         runtime::select! {
-            log = open(&disk, tiny_config(), recovery) => drop(log.expect("log should open")),
+            log = recover(&disk, tiny_config(), history.stored_recovery_point) => drop(log.expect("log should open")),
             () = sleep_until_ns(until) => {}
         }
         device.power_loss();
     }
-    let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
+    let log = recover(&disk, tiny_config(), history.stored_recovery_point).await.expect("log should open");
     let found = check(&log, &history);
     drop(log);
 
     // Recovery is idempotent, also across another power loss.
-    let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
+    let log = recover(&disk, tiny_config(), history.stored_recovery_point).await.expect("log should open");
     assert_eq!(check(&log, &history), found);
     drop(log);
     device.power_loss();
-    let mut log = open(&disk, tiny_config(), recovery).await.expect("log should open");
+    let mut log = recover(&disk, tiny_config(), history.stored_recovery_point).await.expect("log should open");
     assert_eq!(check(&log, &history), found);
 
     // The log accepts appends again and survives a clean shutdown.
@@ -267,8 +279,7 @@ fn log_loses_no_records_after_process_crash() {
         simulated(seed, move |disk, device| async move {
             let power = PowerFailure { fail_at: 10, tasks: 0, lost_power: false, within: 1_000_000 };
             let (history, _) = run_script(&disk, &device, seed, power).await;
-            let recovery = RecoveryMode::Unclean { recovery_point: history.stored_recovery_point };
-            let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
+            let log = recover(&disk, tiny_config(), history.stored_recovery_point).await.expect("log should open");
             // The only allowed difference: an interrupted truncation may leave the records that it was about to remove.
             let found = check(&log, &history);
             let failed = seed % 4 == 1;
@@ -511,7 +522,7 @@ fn power_loss_at_each_rename_of_replacement_leaves_one_of_both_logs() {
             directory::finish_replacements(&disk).await.expect("disk is healthy");
             device.power_loss();
             let recovery = RecoveryMode::Unclean { recovery_point: Offset(12) };
-            let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
+            let log = recover(&disk, tiny_config(), history.stored_recovery_point).await.expect("log should open");
             assert_eq!(base_offsets(&log).len(), if disk.exists(&retired) { 1 } else { 6 });
             assert!(!log.is_damaged() && !disk.exists("orders+3"));
             step
@@ -552,7 +563,7 @@ fn torn_write_below_recovery_point_of_replaced_log_is_no_damage() {
             leader_append(&mut log, plain_batch(25, 0), 0).expect("disk is healthy");
             device.power_loss();
             let recovery = RecoveryMode::Unclean { recovery_point: Offset(12) };
-            assert!(!open(&disk, tiny_config(), recovery).await.expect("log should open").is_damaged());
+            assert!(!recover(&disk, tiny_config(), history.stored_recovery_point).await.expect("log should open").is_damaged());
         });
     }
 }

@@ -8,6 +8,7 @@ mod cross_checks;
 mod damage;
 mod failures;
 mod gap_index;
+mod journal;
 mod kafka_files;
 mod model;
 mod support;

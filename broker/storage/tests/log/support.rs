@@ -71,6 +71,14 @@ pub async fn open(disk: &Disk, config: LogConfig, recovery: RecoveryMode) -> Res
     Log::open_from(disk, DIRECTORY, config, (recovery, Offset::ZERO), NOW).await
 }
 
+/// Opens the log as a broker does after a crash: the journal is replayed first.
+pub async fn recover(disk: &Disk, config: LogConfig, recovery_point: Offset) -> Result<Log, LogError> {
+    let replayed = gregor_storage::journal::replay(std::slice::from_ref(disk)).await.remove(0);
+    replayed.failure.map_or(Ok(()), Err)?;
+    let recovery_point = replayed.durable_offsets.get(DIRECTORY).map_or(recovery_point, |durable| recovery_point.max(*durable));
+    open(disk, config, RecoveryMode::Unclean { recovery_point }).await
+}
+
 /// Builds a batch as a producer sends it: records of about 20 bytes, with timestamps that increase from `timestamp`.
 pub fn producer_batch(producer: (i64, i16, i32), records: usize, timestamp: i64) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None);

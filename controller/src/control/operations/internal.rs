@@ -5,7 +5,7 @@ use crate::control::{ControllerState, MetadataDraft, alter_configs, brokers, fea
 use metadata::{
     config::broker_keys,
     event::FencingReason,
-    image::{KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX, supported_metadata_versions},
+    image::{JOURNAL_VERSION, JOURNAL_VERSION_MAX, KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX, supported_metadata_versions},
     record::Record,
 };
 use protocol::{
@@ -39,9 +39,14 @@ impl Operation for Bootstrap {
         }
         features::record_term(draft, control.term_id);
         let initial = i16::try_from(draft.properties().value(broker_keys::GREGOR_TRANSACTION_VERSION_INITIAL)).ok();
-        for (name, default) in
-            [(TRANSACTION_VERSION, initial), (KRAFT_VERSION, None), (SHARE_VERSION, Some(SHARE_VERSION_MAX))]
-        {
+        // An operator limits the metadata version so that earlier builds can join.
+        let is_limited = draft.properties().get(broker_keys::GREGOR_METADATA_VERSION_MAX.name()).is_some();
+        for (name, default) in [
+            (TRANSACTION_VERSION, initial),
+            (KRAFT_VERSION, None),
+            (SHARE_VERSION, Some(SHARE_VERSION_MAX)),
+            (JOURNAL_VERSION, (!is_limited).then_some(JOURNAL_VERSION_MAX)),
+        ] {
             if is_new_cluster && let Some(level @ 1..) = formatted(name).or(default) {
                 draft.push(Record::FeatureLevel { name: name.to_owned(), level });
             }

@@ -144,6 +144,7 @@ impl AnyEvent<'_> {
                 | LogEvent::Emptying { partition, .. }
                 | LogEvent::Restarted { partition, .. }
                 | LogEvent::Synced { partition, .. }
+                | LogEvent::Journaled { partition, .. }
                 | LogEvent::Failed { partition, .. }
                 | LogEvent::StartAdvanced { partition, .. }
                 | LogEvent::Cleaned { partition, .. }

@@ -64,6 +64,9 @@ pub enum LogAction {
     FirstAppends { base_offset: Offset, root: DirectoryImage },
     /// It raises the recovery point to this offset.
     Flushes(Offset),
+    /// It takes the records below `up_to` for durable, without a flush. `journal` has the blocks of the journal that no power
+    /// loss can change, and zeroes in place of the others.
+    Journals { up_to: Offset, journal: Vec<u8> },
     /// It takes a truncation for durable, and so fetches again.
     EndsTruncation,
     /// It is about to remove the segment at `base_offset`, or to rename it to `.deleted`.

@@ -118,6 +118,7 @@ impl CorruptReplicas {
             | LogEvent::Emptying { .. }
             | LogEvent::Appended { .. }
             | LogEvent::Synced { .. }
+            | LogEvent::Journaled { .. }
             | LogEvent::Failed { .. }
             | LogEvent::Cleaned { .. }
             | LogEvent::Epochs { .. } => {}

@@ -348,7 +348,7 @@ impl Replica {
                     ..Replica::default()
                 };
             }
-            LogEvent::Synced { up_to, .. } => self.synced_up_to(*up_to),
+            LogEvent::Synced { up_to, .. } | LogEvent::Journaled { up_to, .. } => self.synced_up_to(*up_to),
             LogEvent::StartAdvanced { to, .. } => self.log_start_offset = *to,
             LogEvent::Epochs { entries, .. } => self.epochs.clone_from(entries),
             LogEvent::Deleted { .. } => {}

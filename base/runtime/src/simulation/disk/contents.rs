@@ -7,6 +7,9 @@ use std::{ops::Range, sync::Arc};
 
 /// The atomic write unit in bytes: after a power loss, a sector is entirely old or entirely new.
 pub const SECTOR: usize = 512;
+/// The physical sector of most devices. One without protection from a power loss can destroy all of it while it changes
+/// stored bytes in it.
+const PHYSICAL_SECTOR: usize = 4_096;
 
 /// An undo record for an unsynced change to the synced prefix.
 #[derive(Clone, Debug)]
@@ -156,7 +159,7 @@ impl FileContents {
         let first_overwritten = self.undo.iter().filter_map(|undo| match undo {
             Undo::Overwrite { position, old, .. } => {
                 let is_unchanged = self.written.get(*position..position + old.len()) == Some(old);
-                (!is_unchanged).then_some(*position)
+                (!is_unchanged).then_some(position - position % PHYSICAL_SECTOR)
             }
             Undo::Truncate { to, .. } => Some(*to),
         });
@@ -170,8 +173,12 @@ impl FileContents {
 
     /// Simulates a power loss. The synced bytes survive, with a random prefix of later truncations and random sectors
     /// of later overwrites. If no truncation is reverted, a random length of the appended bytes survives too, with
-    /// random sectors zeroed (the file size reached the device but the sector did not).
+    /// random sectors zeroed (the file size reached the device but the sector did not). A physical sector in which an
+    /// overwrite was changing bytes may be zeroed, with the synced bytes that share it.
     pub fn power_loss(&mut self, mut draw: impl FnMut() -> u64) {
+        let mut torn = self.changing_sectors();
+        torn.retain(|_| draw().is_multiple_of(4));
+        self.dropped.extend(torn.into_iter().map(|sector| sector * PHYSICAL_SECTOR..(sector + 1) * PHYSICAL_SECTOR));
         let truncations = self.undo.iter().filter(|undo| matches!(undo, Undo::Truncate { .. })).count();
         let kept_truncations = if truncations == 0 { 0 } else { draw() as usize % (truncations + 1) };
         let reverted = self.roll_back(|truncation| truncation < kept_truncations, || draw().is_multiple_of(2));
@@ -192,6 +199,19 @@ impl FileContents {
         self.zero_dropped();
         self.synced = self.written.len();
         self.running.clear();
+    }
+
+    /// Returns the numbers of the physical sectors in which an unsynced overwrite has changed bytes.
+    fn changing_sectors(&self) -> Vec<usize> {
+        let mut sectors = Vec::new();
+        for undo in &self.undo {
+            if let Undo::Overwrite { position, old, .. } = undo
+                && self.written.get(*position..position + old.len()).is_some_and(|new| new != old)
+            {
+                sectors.extend(position / PHYSICAL_SECTOR..(position + old.len()).div_ceil(PHYSICAL_SECTOR));
+            }
+        }
+        sectors
     }
 
     /// Flips one bit, also in the durable state.

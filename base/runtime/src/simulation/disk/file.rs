@@ -155,6 +155,12 @@ impl SimFile {
         Ok(())
     }
 
+    pub(crate) async fn write_and_sync(&self, data: &[u8], position: u64) -> io::Result<()> {
+        self.disk.wait_while_hung().await?;
+        self.write_at(data, position)?;
+        self.sync(self.begin_sync()).await
+    }
+
     /// Starts a sync that covers all earlier writes.
     pub(crate) fn begin_sync(&self) -> io::Result<SyncToken> {
         self.disk.check()?;

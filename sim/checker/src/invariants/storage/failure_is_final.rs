@@ -33,6 +33,7 @@ impl Check for FailureIsFinal {
             }
             LogEvent::Appended { partition, base_offset: offset, .. }
             | LogEvent::Synced { partition, up_to: offset }
+            | LogEvent::Journaled { partition, up_to: offset }
                 if self.failed.contains(&(broker, *partition)) =>
             {
                 let kind = event.kind();

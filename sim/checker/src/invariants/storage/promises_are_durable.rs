@@ -7,11 +7,13 @@
 //! |---|---|
 //! | [`raft`] | A controller's votes, acknowledgements and deletions |
 //! | [`logs`] | Those that concern one log of a broker |
+//! | [`journal`] | What the journal of its log directory adds to those |
 //! | This one | Those that concern a whole disk, and every rename of a file |
 //!
 //! A file that an injected fault has hit is exempt from the rules that read it. The clean shutdown file promises nothing
 //! about a future log, because the next start deletes that without reading it.
 
+mod journal;
 mod logs;
 mod raft;
 #[cfg(test)]
@@ -55,12 +57,15 @@ impl LastCheckpoint {
 }
 
 impl Check for PromisesAreDurable {
-    fn check(&mut self, _ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
+    fn check(&mut self, ledger: &mut Ledger, observed: &ObservedEvent<'_>) -> Verdict {
         let node = observed.broker;
         match observed.event {
             AnyEvent::Log(LogEvent::Epochs { partition, entries }) => {
                 self.epochs.insert((node, *partition), entries.clone());
                 Ok(())
+            }
+            AnyEvent::Log(LogEvent::Journaled { .. }) if !ledger.metadata.image.features.has_journal() => {
+                fail!(Node(node), "node {node} relies on its journal, which the earlier build that it may return to ignores")
             }
             AnyEvent::Inspection(Inspection::Promise(promise)) => {
                 self.judge(node, promise).map_err(|what| failure!(Node(node), "node {node} {what}"))

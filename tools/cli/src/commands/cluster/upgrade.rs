@@ -7,7 +7,7 @@ use crate::{
     session::{Dependency, Session},
 };
 use client::admin::Admin;
-use metadata::image::{METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX};
+use metadata::image::{JOURNAL_VERSION, JOURNAL_VERSION_MAX, METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX};
 use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 use serde_json::Value;
 use std::path::Path;
@@ -30,6 +30,9 @@ pub struct UpgradeArgs {
     /// Target share.version level; the default is the highest that this build supports
     #[arg(long, value_name = "LEVEL", default_value_t = SHARE_VERSION_MAX)]
     share_version: i16,
+    /// Target gregor.journal.version level; the default is the highest that this build supports
+    #[arg(long, value_name = "LEVEL", default_value_t = JOURNAL_VERSION_MAX)]
+    journal_version: i16,
     /// Finalize the levels, which cannot be undone
     #[arg(long)]
     execute: bool,
@@ -50,6 +53,7 @@ impl UpgradeArgs {
             (METADATA_VERSION, self.metadata_version),
             (TRANSACTION_VERSION, self.transaction_version),
             (SHARE_VERSION, self.share_version),
+            (JOURNAL_VERSION, self.journal_version),
         ];
         let mut rows = Vec::new();
         let mut has_change = false;

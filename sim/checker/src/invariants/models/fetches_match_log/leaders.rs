@@ -153,7 +153,9 @@ impl Leader {
                 self.log_end_offset = last_offset.plus(1);
                 self.expect_high_watermark(ledger, replica);
             }
-            AnyEvent::Log(LogEvent::Synced { up_to, .. }) => self.synced_offset = *up_to,
+            AnyEvent::Log(LogEvent::Synced { up_to, .. } | LogEvent::Journaled { up_to, .. }) => {
+                self.synced_offset = self.synced_offset.max(*up_to);
+            }
             AnyEvent::Replica(ReplicaEvent::IsrProposed { isr, proposed, .. }) => {
                 self.is_proposing = true;
                 self.proposed.extend(proposed.iter().copied().filter(|id| !isr.contains(id)));

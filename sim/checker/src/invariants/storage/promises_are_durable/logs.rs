@@ -3,6 +3,7 @@
 use super::super::log_files::{
     INDEXES, has_corrupted, is_segment_file, name_of, parse_name, stored_batches, with_extension,
 };
+use super::journal::{after_replay, require_no_tags_below};
 use super::{LastCheckpoint, entry_of, parse_checkpoint, require, require_if_present};
 use crate::event::{DirectoryImage, LogAction};
 use protocol::ids::Offset;
@@ -12,6 +13,8 @@ use storage::{EpochEntry, LeaderEpochs, checkpoint, directory};
 const EPOCHS: &str = "leader-epoch-checkpoint";
 const TOPIC_ID: &str = "partition.metadata";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+/// An offset above all segments.
+const ALL: Offset = Offset(i64::MAX);
 
 /// `epochs` is the log's leader epoch cache, or empty if that is unknown.
 pub(super) fn judge(
@@ -21,12 +24,13 @@ pub(super) fn judge(
     recovery_points: &mut LastCheckpoint,
 ) -> Result<(), String> {
     let verdict = match action {
-        LogAction::Opens => require_path(log),
+        LogAction::Opens => require_path(log).and_then(|()| require_no_tags_below(&log.files, ALL)),
         LogAction::FirstAppends { base_offset, root } => require_writable(log, root, *base_offset, recovery_points),
         LogAction::Flushes(point) => require_flushed(log, epochs, *point),
-        LogAction::EndsTruncation => require_truncated(log),
+        LogAction::Journals { up_to, journal } => require_flushed(&after_replay(log, journal), epochs, *up_to),
+        LogAction::EndsTruncation => require_truncated(log).and_then(|()| require_no_tags_below(log.durable_files(), ALL)),
         LogAction::DeletesSegment { base_offset, root } => require_replaced(log, root, *base_offset),
-        LogAction::SwapsCleanedSegment(to) => require_epochs_below(log, epochs, *to),
+        LogAction::SwapsCleanedSegment(to) => require_epochs_below(log, epochs, *to).and_then(|()| require_no_tags_below(log.durable_files(), *to)),
         LogAction::EndsCompaction(to) => require_swapped(log, *to),
         LogAction::DeletesRecords { before, root } => require_log_start(log, root, *before),
         LogAction::PromotesCopy => require_all(log),
@@ -40,6 +44,7 @@ fn describe(action: &LogAction) -> String {
         LogAction::Opens => "opens".to_owned(),
         LogAction::FirstAppends { base_offset, .. } => format!("appends offset {base_offset} to"),
         LogAction::Flushes(point) => format!("sets recovery point {point} in"),
+        LogAction::Journals { up_to, .. } => format!("relies on its journal up to offset {up_to} of"),
         LogAction::EndsTruncation => "ends the truncation of".to_owned(),
         LogAction::DeletesSegment { base_offset, .. } => format!("deletes segment {base_offset} of"),
         LogAction::SwapsCleanedSegment(to) => format!("swaps a segment that is compacted up to offset {to} into"),

@@ -1,0 +1,177 @@
+//! The replay of the journals after a crash, before any log is opened.
+//!
+//! The replay looks for each tag in all log directories, because an operator may have moved a log, and also among the
+//! quarantined logs. It creates no file, and writes nothing behind a hole. It also writes the bytes that a segment seems to
+//! have: after a failed fsync, the kernel serves them from its cache but never stores them. A journal is removed only when
+//! all its segments are synced, so a crash or an error leaves it for the next start.
+//!
+//! A log was durable up to its last entry, and its recovery is told so. If damage has taken an earlier round, and the
+//! segment lacks those bytes, the log therefore counts as damaged, and not as torn.
+
+use super::format::{self, JournalEntry, JournalTag};
+use super::{JOURNAL, sync_all};
+use crate::{error::LogError, recovery::remove_if_present, segment::stem};
+use collections::SortedMap;
+use protocol::ids::Offset;
+use runtime::disk::{Disk, DiskWork, File, OpenMode};
+use runtime::{mutant, reachable, sometimes};
+use std::{io::ErrorKind, sync::Arc};
+
+/// What the replay has found in one log directory.
+#[derive(Debug, Default)]
+pub struct ReplayedJournals {
+    /// The offset below which each log that had entries is durable, by the name of its directory.
+    pub durable_offsets: SortedMap<String, Offset>,
+    /// An error of the directory's own journal, or of a write to one of its logs. No log in it may be opened.
+    pub failure: Option<LogError>,
+}
+
+/// Where the file of a tag is.
+struct TagLocation {
+    /// The index of the log directory.
+    disk: usize,
+    directory: String,
+    segment: Offset,
+}
+
+/// A segment whose entries are written, and not yet synced.
+struct RestoredSegment {
+    disk: usize,
+    directory: String,
+    file: File,
+    durable_offset: Offset,
+}
+
+/// Replays and removes the journals of a broker's log directories. Returns a result for each directory.
+pub async fn replay(disks: &[Disk]) -> Vec<ReplayedJournals> {
+    let mut results: Vec<_> = disks.iter().map(|_| ReplayedJournals::default()).collect();
+    let with_journal: Vec<usize> = (0..disks.len()).filter(|number| disks[*number].exists(JOURNAL)).collect();
+    if with_journal.is_empty() {
+        return results;
+    }
+
+    let mut tags = SortedMap::new();
+    for (number, disk) in disks.iter().enumerate() {
+        let own = disk.clone();
+        match blocking(disk, move || find_tags(number, &own)).await {
+            Ok(found) => tags.extend(found),
+            Err(error) => results[number].failure = Some(error),
+        }
+    }
+    let tags = Arc::new(tags);
+    for number in with_journal {
+        if results[number].failure.is_none()
+            && let Err(error) = replay_one(number, disks, &tags, &mut results).await
+        {
+            results[number].failure = Some(error);
+        }
+    }
+    results
+}
+
+async fn blocking<T: Send + 'static>(
+    disk: &Disk,
+    work: impl FnOnce() -> Result<T, LogError> + Send + 'static,
+) -> Result<T, LogError> {
+    disk.blocking(DiskWork::Maintenance, work).await.map_err(|error| LogError::io("replay", JOURNAL, error))?
+}
+
+fn find_tags(number: usize, disk: &Disk) -> Result<SortedMap<u128, TagLocation>, LogError> {
+    let list = |path: &str| disk.list(path).map_err(|error| LogError::io("list", path, error));
+    let mut tags = SortedMap::new();
+    for (directory, kind) in crate::directory::list(disk)? {
+        if kind == crate::directory::SubdirectoryKind::Other {
+            continue;
+        }
+        let files = match list(&directory) {
+            Err(error) if !error.is_disk_failure() => continue,
+            files => files?,
+        };
+        for JournalTag { id, segment } in files.iter().filter_map(|file| JournalTag::parse(&file.name)) {
+            tags.insert(id, TagLocation { disk: number, directory: directory.clone(), segment });
+        }
+    }
+    Ok(tags)
+}
+
+async fn replay_one(
+    number: usize,
+    disks: &[Disk],
+    tags: &Arc<SortedMap<u128, TagLocation>>,
+    results: &mut [ReplayedJournals],
+) -> Result<(), LogError> {
+    let (all_disks, all_tags) = (disks.to_vec(), tags.clone());
+    let written = blocking(&disks[number], move || restore_segments(number, &all_disks, &all_tags)).await;
+    let synced = match written {
+        Ok(restored) => sync_all(restored.iter().map(sync).collect()).await.map(|()| restored),
+        Err(error) => Err(error),
+    };
+    // A log that an operator has moved must not be opened without its entries either.
+    let restored = synced.inspect_err(|error| {
+        let has_own_journal = |disk: usize| disks[disk].exists(JOURNAL);
+        for location in tags.values().filter(|location| !has_own_journal(location.disk)) {
+            results[location.disk].failure.get_or_insert_with(|| error.clone());
+        }
+    })?;
+
+    sometimes!(!restored.is_empty(), "a broker replays its journal");
+    tracing::info!(directory = %disks[number].root(), segments = restored.len(), "broker has replayed its journal");
+    for RestoredSegment { disk, directory, durable_offset, .. } in restored {
+        let offset = results[disk].durable_offsets.entry(directory).or_default();
+        *offset = durable_offset.max(*offset);
+    }
+    remove_if_present(&disks[number], JOURNAL)
+}
+
+async fn sync(segment: &RestoredSegment) -> Result<(), LogError> {
+    segment.file.sync().await.map_err(|error| LogError::io("sync", &segment.directory, error))
+}
+
+#[mutant("journal-is-not-replayed", format::entries(&journal) => format::entries(&journal[..0]))]
+fn restore_segments(
+    number: usize,
+    disks: &[Disk],
+    tags: &SortedMap<u128, TagLocation>,
+) -> Result<Vec<RestoredSegment>, LogError> {
+    let journal = disks[number].read(JOURNAL).map_err(|error| LogError::io("read", JOURNAL, error))?;
+    let mut entries = format::entries(&journal);
+    entries.sort_by_key(|entry| (entry.tag_id, entry.position));
+
+    let mut restored = Vec::new();
+    for of_segment in entries.chunk_by(|one, other| one.tag_id == other.tag_id) {
+        let Some(location) = tags.get(&of_segment[0].tag_id) else {
+            reachable!("the replay skips the entries of a tag that was removed");
+            continue;
+        };
+        let path = format!("{}.log", stem(&location.directory, location.segment));
+        let file = match disks[location.disk].open(&path, OpenMode::Existing) {
+            Ok(file) => file,
+            // A truncation or retention has deleted it.
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            Err(error) => return Err(LogError::io("open", path, error)),
+        };
+        write_entries(&file, &path, of_segment).map_err(|error| LogError::io("write", &path, error))?;
+        let durable_offset = of_segment.iter().map(|entry| entry.end_offset).max().unwrap_or_default();
+        let directory = location.directory.clone();
+        restored.push(RestoredSegment { disk: location.disk, directory, file, durable_offset });
+    }
+    Ok(restored)
+}
+
+/// `entries` are in the order of their positions.
+#[mutant("replay-trusts-segment-length", entry.batches => if entry.position < length { &[] } else { entry.batches })]
+fn write_entries(file: &File, path: &str, entries: &[JournalEntry<'_>]) -> std::io::Result<()> {
+    let modified = file.modified()?;
+    for entry in entries {
+        let length = file.len()?;
+        if entry.position > length {
+            tracing::error!(path, length, position = entry.position, "segment ends before an entry of the journal");
+            break;
+        }
+        sometimes!(entry.position == length, "the replay restores records that a segment has lost");
+        file.write_at(entry.batches, entry.position)?;
+    }
+    // Retention uses the modification time for records without a timestamp. Only the file's owner may set it.
+    let _ = file.set_modified(modified);
+    Ok(())
+}
