@@ -14,6 +14,7 @@ use nix::{
     unistd::Pid,
 };
 use std::{
+    ffi::OsString,
     fs::{self, File},
     io::{self, Write},
     net::{SocketAddr, TcpListener, TcpStream},
@@ -43,6 +44,7 @@ pub struct Cluster {
     nodes: Vec<Node>,
     directory: TempDir,
     tls: Option<TlsSetup>,
+    environment: Vec<(&'static str, OsString)>,
     wait_timeout: Duration,
     /// Whether [`Self::stop`] shuts the nodes down instead of killing them.
     has_clean_shutdown: bool,
@@ -171,7 +173,9 @@ impl Cluster {
 
         let wait_timeout = Duration::from_secs(setup.timeout);
         let has_clean_shutdown = setup.clean_shutdown && matches!(target.program, Program::Gregor(_));
-        let cluster = Self { target: target.clone(), nodes, directory, tls, wait_timeout, has_clean_shutdown };
+        let environment = setup.environment(directory.path())?;
+        let cluster =
+            Self { target: target.clone(), nodes, directory, tls, environment, wait_timeout, has_clean_shutdown };
         cluster.ids().try_for_each(|id| cluster.start_node(id))?;
         cluster.ids().try_for_each(|node| Admin { cluster: &cluster, node }.wait_for_brokers())?;
         Ok(cluster)
@@ -244,6 +248,7 @@ impl Cluster {
         let log = File::options().append(true).open(&node.log)?;
         let brokers: Vec<SocketAddr> = self.nodes.iter().map(|node| node.address).collect();
         let mut command = self.target.program.server(&node.properties, id, &brokers, &node.log_directories[0])?;
+        command.envs(self.environment.iter().cloned());
         *node.process() = Some(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
         Ok(())
     }

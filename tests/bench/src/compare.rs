@@ -39,9 +39,14 @@ const WARM_UP_SHARE: f64 = 0.5;
 pub struct CompareArgs {
     #[command(flatten)]
     setup: SetupArgs,
-    /// What to measure: ideal, kafka, gregor, unsynced (gregor without syncs), jbod (gregor with two log directories), or
-    /// NAME=FILE for another build of gregor
-    #[arg(long, value_name = "TARGET,..", value_delimiter = ',', default_value = "ideal,kafka,unsynced,gregor")]
+    /// What to measure: gregor, kafka, kafka-flush (Kafka with flush.messages=1), unsynced (gregor without syncs), jbod
+    /// (gregor with two log directories), ideal, or NAME=FILE for another build of gregor
+    #[arg(
+        long,
+        value_name = "TARGET,..",
+        value_delimiter = ',',
+        default_value = "gregor,kafka,kafka-flush,unsynced,ideal"
+    )]
     targets: Vec<String>,
     /// The cases to run (default: all)
     #[arg(long, value_name = "CASE,..", value_delimiter = ',', value_parser = case_names())]

@@ -4,6 +4,7 @@ use crate::{cluster::NodeId, waiting::progress};
 use anyhow::{Context, Result, bail, ensure};
 use std::{
     env,
+    ffi::OsString,
     net::SocketAddr,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -13,6 +14,8 @@ use std::{
 const JBOD: &str = "jbod";
 /// The name of the target that is gregor without its syncs for an ISR on one machine, as on several machines.
 const UNSYNCED: &str = "unsynced";
+/// The name of the target that is Kafka with the promise of gregor's default: a record is synced before its commit.
+const KAFKA_FLUSH: &str = "kafka-flush";
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 /// The defaults of `kafka-server-start.sh` and `kafka-run-class.sh`.
 const JAVA_OPTIONS: &str = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
@@ -34,6 +37,9 @@ pub struct SetupArgs {
     /// The longest time to wait for one step of a cluster, such as the creation of a topic
     #[arg(long, value_name = "SECONDS", default_value_t = 900)]
     pub timeout: u64,
+    /// Make each sync of a node take this much longer, such as 2000 for the disk of a laptop; needs cc
+    #[arg(long, value_name = "MICROSECONDS")]
+    sync_delay: Option<u32>,
     /// Stop gregor's nodes with SIGTERM instead of SIGKILL at the end, so that an instrumented build writes its profile
     #[arg(long)]
     pub clean_shutdown: bool,
@@ -61,7 +67,11 @@ pub struct Target {
 impl Target {
     /// Returns the property that makes this target what it is, or an empty line.
     pub fn property(&self) -> &'static str {
-        if self.name == UNSYNCED { "gregor.single.machine.sync.enable=false" } else { "" }
+        match self.name.as_str() {
+            UNSYNCED => "gregor.single.machine.sync.enable=false",
+            KAFKA_FLUSH => "log.flush.interval.messages=1",
+            _ => "",
+        }
     }
 }
 
@@ -74,8 +84,16 @@ pub enum Program {
 }
 
 impl SetupArgs {
-    /// Finds the targets, each of which is `ideal`, `kafka`, `gregor`, `unsynced`, `jbod` or `NAME=FILE`. Downloads Kafka if
-    /// necessary.
+    /// Returns the environment variables of the nodes. The library behind `--sync-delay` is compiled into `directory`.
+    pub fn environment(&self, directory: &Path) -> Result<Vec<(&'static str, OsString)>> {
+        let Some(delay) = self.sync_delay else { return Ok(Vec::new()) };
+        let library = directory.join("slow_disk.so");
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("slow_disk.c");
+        output_of(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source))?;
+        Ok(vec![("LD_PRELOAD", library.into()), ("SYNC_DELAY", delay.to_string().into())])
+    }
+
+    /// Finds the targets by their names in `--targets`. Downloads Kafka if necessary.
     pub fn targets(&self, names: &[String]) -> Result<Vec<Target>> {
         let mut targets: Vec<Target> = Vec::new();
         for name in names {
@@ -91,10 +109,10 @@ impl SetupArgs {
         let (name, program) = match (text, text.split_once('=')) {
             (_, Some((name, file))) => (name, Program::Gregor(file.into())),
             ("gregor" | UNSYNCED | JBOD, _) => (text, Program::Gregor(self.gregor.clone())),
-            ("kafka", _) => (text, Program::Kafka),
+            ("kafka" | KAFKA_FLUSH, _) => (text, Program::Kafka),
             ("ideal", _) => (text, Program::Ideal),
             _ => bail!(
-                "unknown target {text}: write ideal, kafka, gregor, unsynced, jbod, or NAME=FILE for another build"
+                "unknown target {text}: write gregor, kafka, kafka-flush, unsynced, jbod, ideal, or NAME=FILE for another build"
             ),
         };
         let is_word = !name.is_empty() && name.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it));
@@ -103,6 +121,9 @@ impl SetupArgs {
         let syncs = match program {
             Program::Gregor(_) if name != UNSYNCED => {
                 "with its defaults, every replica syncs a record before its commit"
+            }
+            Program::Kafka if name == KAFKA_FLUSH => {
+                "with flush.messages=1, every replica syncs a record before its commit"
             }
             _ => "it syncs only with flush.messages=1",
         };

@@ -333,11 +333,11 @@ fn ratio_text(ratios: &[f64]) -> String {
 
 fn describe_warm_up(warm_up: &WarmUp) -> String {
     let nodes = nodes_text(warm_up.nodes);
-    let seconds = warm_up.seconds;
+    let WarmUp { target, seconds, .. } = warm_up;
     if warm_up.is_level {
-        format!("With {nodes}, Kafka's rate was level after a warm-up of {seconds} s.")
+        format!("With {nodes}, the rate of `{target}` was level after a warm-up of {seconds} s.")
     } else {
-        format!("**With {nodes}, Kafka's rate was not level after a warm-up of {seconds} s.**")
+        format!("**With {nodes}, the rate of `{target}` was not level after a warm-up of {seconds} s.**")
     }
 }
 
