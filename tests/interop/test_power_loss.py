@@ -333,6 +333,9 @@ def test_power_loss_takes_records_without_the_replay(start_machine, file_system)
     with load.running():
         time.sleep(3)
         machine.lose_power()
+    segments = machine.root.glob("cluster/node-1/data/plain-*/*.log")
+    dump = subprocess.run([machine.gregor, "log", "dump", *segments], capture_output=True, text=True)
+    assert dump.returncode == 1 and "lacks records that the journal has" in dump.stderr
     for journal in machine.journals():
         journal.unlink()
     machine.start()

@@ -18,6 +18,7 @@
 //! - `leader-epoch-checkpoint`. Without it, the whole log is verified and the file is rebuilt.
 //! - `.txnindex`, in `.txnchecksum`. The index is then rebuilt.
 //! - `.gapindex`, in each entry. The entry is then ignored.
+//! - The [`journal`], in each round. A log that lacks the records of such a round is damaged, if a later round has more.
 //!
 //! Everything else is compared with a second source:
 //!

@@ -145,7 +145,8 @@ impl Durability {
             state.dir_changed += 1;
             state.journal.journal = Arc::downgrade(journal);
             let file = active.file.clone();
-            state.journal.current = Some(SegmentTag { tag, file, end_offset: active.end_offset, position: active.size });
+            state.journal.current =
+                Some(SegmentTag { tag, file, end_offset: active.end_offset, position: active.size });
         }
     }
 

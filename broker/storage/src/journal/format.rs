@@ -146,8 +146,9 @@ mod tests {
     /// A later version must replay what this one has left after a crash.
     #[test]
     fn round_and_tag_keep_their_format() {
-        let checked = [&[0, 0, 0, 38][..], &0xab_u128.to_be_bytes(), &2_u64.to_be_bytes(), &3_i64.to_be_bytes(), b"\0\0\0\x02hi"]
-            .concat();
+        let checked =
+            [&[0, 0, 0, 38][..], &0xab_u128.to_be_bytes(), &2_u64.to_be_bytes(), &3_i64.to_be_bytes(), b"\0\0\0\x02hi"]
+                .concat();
         let mut expected = [&b"GRJ1"[..], &crc32c(&checked).to_be_bytes(), &checked].concat();
         expected.resize(4_096, 0);
         assert_eq!(round_of(&[entry(b"hi")]), expected);

@@ -563,7 +563,12 @@ fn torn_write_below_recovery_point_of_replaced_log_is_no_damage() {
             leader_append(&mut log, plain_batch(25, 0), 0).expect("disk is healthy");
             device.power_loss();
             let recovery = RecoveryMode::Unclean { recovery_point: Offset(12) };
-            assert!(!recover(&disk, tiny_config(), history.stored_recovery_point).await.expect("log should open").is_damaged());
+            assert!(
+                !recover(&disk, tiny_config(), history.stored_recovery_point)
+                    .await
+                    .expect("log should open")
+                    .is_damaged()
+            );
         });
     }
 }

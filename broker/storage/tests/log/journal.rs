@@ -125,7 +125,7 @@ fn log_knows_of_its_loss_when_an_earlier_round_is_damaged() {
 
         let log = recover(&disk, config(), Offset::ZERO).await.unwrap();
         assert!(log.log_end_offset() < Offset(8));
-        assert!(log.has_lost_synced_records());
+        assert!(log.is_damaged());
     });
 }
 

@@ -75,7 +75,8 @@ pub async fn open(disk: &Disk, config: LogConfig, recovery: RecoveryMode) -> Res
 pub async fn recover(disk: &Disk, config: LogConfig, recovery_point: Offset) -> Result<Log, LogError> {
     let replayed = gregor_storage::journal::replay(std::slice::from_ref(disk)).await.remove(0);
     replayed.failure.map_or(Ok(()), Err)?;
-    let recovery_point = replayed.durable_offsets.get(DIRECTORY).map_or(recovery_point, |durable| recovery_point.max(*durable));
+    let recovery_point =
+        replayed.durable_offsets.get(DIRECTORY).map_or(recovery_point, |durable| recovery_point.max(*durable));
     open(disk, config, RecoveryMode::Unclean { recovery_point }).await
 }
 

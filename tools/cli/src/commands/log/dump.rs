@@ -9,12 +9,13 @@ use protocol::{
     ids::{Offset, Sequence},
     record_batch::{BatchHeader, EndTransactionMarker, HEADER_BYTES, Record, TimestampType, check_crc, records},
 };
-use runtime::disk::{Disk, File, OpenMode};
+use runtime::disk::{Disk, File, FileSlice, OpenMode};
 use std::{
     io::{self, Write},
     path::Path,
     process::ExitCode,
 };
+use storage::journal::{JOURNAL, JournalTag, format};
 
 /// The maximum decompressed size of one batch, in bytes.
 pub const BATCH_BYTES_MAX: usize = 100 << 20;
@@ -42,6 +43,19 @@ impl SegmentFiles {
 
 /// The problems found in the files, which are printed at the end.
 pub type DumpProblems = Vec<String>;
+
+/// Returns whether the journal of the log directory has bytes that a segment lacks, as after a power loss.
+fn lacks_journaled_records(segment: &SegmentFiles, folder: &Path) -> io::Result<bool> {
+    let files = segment.disk.list("")?;
+    let mut tags = files.iter().filter_map(|file| JournalTag::parse(&file.name));
+    let Some(tag) = tags.find(|tag| tag.segment == segment.base_offset) else { return Ok(false) };
+    let Ok(journal) = Disk::real(folder.join("..")).and_then(|disk| disk.read(JOURNAL)) else { return Ok(false) };
+    let file = segment.open("log")?;
+    Ok(format::entries(&journal).iter().filter(|entry| entry.tag_id == tag.id).any(|entry| {
+        let stored = FileSlice { file: file.clone(), position: entry.position, length: entry.batches.len() as u64 };
+        !stored.read().is_ok_and(|bytes| bytes == entry.batches)
+    }))
+}
 
 impl DumpArgs {
     /// Dumps the files. Exits with code 1 if any of them has a problem.
@@ -87,6 +101,9 @@ impl DumpArgs {
             stem: stem.into(),
             base_offset: base_offset.map_err(|_| invalid_name())?,
         };
+        if suffix == "log" && lacks_journaled_records(&segment, folder)? {
+            problems.push(format!("{display_path} lacks records that the journal has: start the node to restore them"));
+        }
         match suffix {
             "log" => self.segment(&segment, &name, &display_path, out, problems),
             "index" => indexes::dump_offset_index(&segment, &display_path, self.index_mode(), out, problems),
