@@ -429,7 +429,12 @@ impl ReplicaManager {
                 });
             }
             UpdateResult::Follows { new_epoch: true, leader: Some(leader), leader_epoch } => {
-                self.send_to_fetchers(FetcherCommand::Follow { partition: partition.clone(), leader, leader_epoch, syncs });
+                self.send_to_fetchers(FetcherCommand::Follow {
+                    partition: partition.clone(),
+                    leader,
+                    leader_epoch,
+                    syncs,
+                });
             }
         }
     }

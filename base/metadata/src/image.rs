@@ -19,8 +19,9 @@ pub use acls::{AclImage, PatternAcls};
 pub use brokers::BrokerImage;
 pub use configs::ConfigsImage;
 pub use features::{
-    FIXED_FEATURES, FeaturesImage, JOURNAL_VERSION, JOURNAL_VERSION_MAX, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_RANGE, SHARE_VERSION,
-    SHARE_VERSION_MAX, UnsupportedMetadataVersion, reported_features, supported_features, supported_metadata_versions,
+    FIXED_FEATURES, FeaturesImage, JOURNAL_VERSION, JOURNAL_VERSION_MAX, KRAFT_VERSION, METADATA_VERSION,
+    METADATA_VERSION_RANGE, SHARE_VERSION, SHARE_VERSION_MAX, UnsupportedMetadataVersion, reported_features,
+    supported_features, supported_metadata_versions,
 };
 pub use history::MetadataHistory;
 pub use machines::machine_feature;

@@ -82,6 +82,8 @@ pub struct FetchedPartition<S> {
     pub sync_request: Option<Offset>,
     /// For a follower, whether the leader has yet to read the object store (specific to gregor, version 12 and later).
     pub awaits_store: bool,
+    /// Whether a follower's diverging records were never committed (specific to gregor, version 12 and later).
+    pub is_tail_uncommitted: bool,
     /// The record data, in order. Empty slices are allowed.
     pub records: Vec<S>,
 }
@@ -125,6 +127,7 @@ impl<S> FetchedPartition<S> {
             offloaded_start: None,
             sync_request: None,
             awaits_store: false,
+            is_tail_uncommitted: false,
             records: Vec::new(),
         }
     }
@@ -287,6 +290,7 @@ impl<S> Writer<S> {
             offloaded_start,
             sync_request,
             awaits_store,
+            is_tail_uncommitted,
             ..
         } = *partition;
         let are_present = [
@@ -296,6 +300,7 @@ impl<S> Writer<S> {
             offloaded_start.is_some(),
             sync_request.is_some(),
             awaits_store,
+            is_tail_uncommitted,
         ];
         varint::put_unsigned(&mut self.out, are_present.into_iter().map(u32::from).sum());
         if let Some(diverging) = diverging {
@@ -319,6 +324,9 @@ impl<S> Writer<S> {
         }
         if awaits_store {
             self.tagged(crate::internal::AWAITS_STORE_TAG.unsigned_abs(), |_| {});
+        }
+        if is_tail_uncommitted {
+            self.tagged(crate::internal::UNCOMMITTED_TAIL_TAG.unsigned_abs(), |_| {});
         }
     }
 

@@ -14,6 +14,7 @@ mod clean_shutdown;
 mod committed_isr;
 mod compaction_state;
 mod directory_fault;
+mod divergence;
 mod envelope;
 mod follower_sync;
 mod leader_term;
@@ -33,6 +34,8 @@ pub use clean_shutdown::CleanShutdownProof;
 pub use committed_isr::{committed_min_isr, with_committed_min_isr};
 pub use compaction_state::{CompactionState, Expiry};
 pub use directory_fault::DirectoryFault;
+pub(crate) use divergence::UNCOMMITTED_TAIL_TAG;
+pub use divergence::is_tail_uncommitted;
 pub use envelope::{
     denies_super_user, deny_super_user, envelope_offset, envelope_throttle_time, require_acls, requires_acls,
     with_envelope_offset, with_envelope_throttle_time,

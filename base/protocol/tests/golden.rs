@@ -169,6 +169,7 @@ fn fetched_partition(data: PartitionData, version: i16) -> FetchedPartition<Byte
         offloaded_start: None,
         sync_request: None,
         awaits_store: false,
+        is_tail_uncommitted: false,
         preferred_read_replica: data.preferred_read_replica.into(),
         records: vec![first, records],
     }

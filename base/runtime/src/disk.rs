@@ -662,7 +662,9 @@ impl File {
             Handle::Memory(_) => Err(unsupported_in_memory()),
             Handle::Real(real) => {
                 let file = real.clone();
-                real.disk.run(DiskWork::Sync, move || file.write(&data, Some(position)).and_then(|_| file.sync())).await?
+                real.disk
+                    .run(DiskWork::Sync, move || file.write(&data, Some(position)).and_then(|_| file.sync()))
+                    .await?
             }
             #[cfg(feature = "simulation")]
             Handle::Simulated(file) => file.write_and_sync(&data, position).await,

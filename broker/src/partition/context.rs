@@ -89,7 +89,10 @@ impl DirectorySyncs {
             // The send fails only if the receiver has already stopped.
             let _ = failures.send(FailedLog { directory, is_disk_full: false });
         };
-        Self { journal: Journal::new(disk, on_failure), schedule: Lock::new(LockRank::Journal, SyncSchedule::default()) }
+        Self {
+            journal: Journal::new(disk, on_failure),
+            schedule: Lock::new(LockRank::Journal, SyncSchedule::default()),
+        }
     }
 }
 

@@ -97,6 +97,8 @@ pub struct Replica {
     may_be_restored: bool,
     /// The offset after the last batch for whose commit a request has waited.
     awaited_end: Offset,
+    /// The leader epochs before the last leaderless one, of which only the first may have begun with an unclean election.
+    clean_epochs: Option<std::ops::Range<LeaderEpoch>>,
     /// The last leader epoch in which this log was a prefix of the leader's.
     agreed_epoch: Option<LeaderEpoch>,
     /// The number of the log's truncations when the empty log was last seeded with the leader's producer state.
@@ -182,6 +184,7 @@ impl Partition {
                 remote: None,
                 may_be_restored: true,
                 awaited_end: Offset::ZERO,
+                clean_epochs: None,
                 agreed_epoch: None,
                 producers_seeded: None,
                 pending_lead_in: None,

@@ -39,7 +39,7 @@ use metadata::config::broker_keys;
 use partitions::{FetcherId, Visit};
 use protocol::error_code::ErrorCode;
 use protocol::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
-use protocol::internal::{CompactionState, LogStart, leader_awaits_store, sync_request};
+use protocol::internal::{CompactionState, LogStart, is_tail_uncommitted, leader_awaits_store, sync_request};
 use protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, StrBytes,
     fetch_request::ReplicaState,
@@ -54,6 +54,7 @@ use runtime::time::{self, Instant};
 use runtime::{buggify, rand, reachable, sometimes};
 use std::sync::Arc;
 use std::time::Duration;
+use storage::StrayKind;
 
 /// The initial backoff after an error. It doubles with each further error, up to `replica.fetch.backoff.ms`.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -495,7 +496,8 @@ fn process_partition(partition: &Arc<Partition>, sent: &FollowerPosition, data: 
             leader_epoch: LeaderEpoch(data.diverging_epoch.epoch),
             end_offset: Offset(data.diverging_epoch.end_offset),
         };
-        let copied = replica.truncate(sent, |view| {
+        let kind = if is_tail_uncommitted(data) { StrayKind::Leftover } else { StrayKind::OnlyCopy };
+        let copied = replica.truncate(sent, kind, |view| {
             truncation::on_diverging_epoch(
                 sent,
                 leader,

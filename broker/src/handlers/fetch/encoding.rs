@@ -33,6 +33,7 @@ pub(super) fn partition(
         offloaded_start: fetched.offloaded_start,
         sync_request: fetched.sync_request,
         awaits_store: fetched.awaits_store,
+        is_tail_uncommitted: fetched.is_tail_uncommitted,
         records: fetched.records.into_iter().map(|records| records.slice).collect(),
     }
 }

@@ -70,6 +70,8 @@ pub struct LogReadResult {
     pub aborted_transactions: Vec<(ProducerId, Offset)>,
     /// The diverging epoch, if the sender's log diverges from this one. No records are returned in that case (KIP-595).
     pub diverging: Option<EpochEnd>,
+    /// Whether a follower's records after that divergence were never committed, although an election was unclean.
+    pub is_tail_uncommitted: bool,
     /// The follower from which the consumer should fetch instead. No records are returned in that case (KIP-392).
     pub preferred_read_replica: Option<BrokerId>,
     /// For a follower, what compaction has removed from the log, unless all of that is below the fetch offset.
@@ -208,6 +210,7 @@ impl Replica {
             records: found.records,
             aborted_transactions: found.aborted_transactions,
             diverging,
+            is_tail_uncommitted: follower.and(diverging).is_some_and(|end| self.was_passed_over_cleanly(end)),
             preferred_read_replica: None,
             compaction: follower.and_then(|_| self.compaction_from(position.fetch_offset)),
             high_watermark: self.state.high_watermark(),
@@ -434,6 +437,7 @@ impl Partition {
             records: None,
             aborted_transactions: Vec::new(),
             diverging: None,
+            is_tail_uncommitted: false,
             preferred_read_replica: None,
             compaction: None,
             offloaded_start: None,

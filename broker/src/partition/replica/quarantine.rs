@@ -9,10 +9,13 @@
 //! - There was an unclean election, and the log has no batch of that leader epoch or a later one
 //!   (`PartitionImage::unclean_epoch`) and has not matched a leader's log since.
 //! - The truncation goes below the high watermark.
+//!
+//! In the first case, the copy raises no alarm if the leader knows that a clean election had passed the records over already.
 
 use super::{Partition, Replica};
 use crate::event::ReplicaEvent;
 use crate::partition::activity::{QuarantineStep, QuarantinedTail};
+use crate::partition::position::EpochEnd;
 use crate::partition::state::ReplicaRole;
 use protocol::ids::{LeaderEpoch, Offset};
 use runtime::disk::DiskWork;
@@ -48,6 +51,25 @@ impl Replica {
     /// has no batch of that leader epoch or a later one, and it has not matched a leader's log since.
     pub(super) fn may_be_last_copy(&self) -> bool {
         self.last_agreed_epoch() < self.context.unclean_epoch(self.id)
+    }
+
+    /// Keeps what the metadata of a leaderless partition says about its past elections, because an unclean recovery
+    /// overwrites that. Only a replica that had all committed records can later speak for those elections.
+    pub(in crate::partition) fn note_clean_epochs(&mut self) {
+        let image = self.context.image.get();
+        let state = image.partition(self.id).filter(|state| state.had_all_committed(self.context.local));
+        if let Some(state) = state.filter(|state| state.leader.is_none()) {
+            self.clean_epochs = Some(state.unclean_epoch.unwrap_or_default()..state.leader_epoch);
+        }
+    }
+
+    /// Returns whether this log continues after `end` with a leader that was elected cleanly, as were all since the epoch
+    /// of `end`. That leader had all committed records, so those that a follower has in their place were not committed.
+    pub(in crate::partition) fn was_passed_over_cleanly(&self, end: EpochEnd) -> bool {
+        let next_epoch = self.log.epoch_for(end.end_offset).filter(|_| end.end_offset < self.log.log_end_offset());
+        self.clean_epochs.as_ref().zip(next_epoch).is_some_and(|(clean, next_epoch)| {
+            clean.start <= end.leader_epoch && end.leader_epoch < next_epoch && next_epoch < clean.end
+        })
     }
 
     /// Returns the kind of records that this replica gives up because they are corrupt. A leader has all that were

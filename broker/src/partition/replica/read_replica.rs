@@ -47,6 +47,7 @@ impl Replica {
             records: None,
             aborted_transactions: Vec::new(),
             diverging: None,
+            is_tail_uncommitted: false,
             preferred_read_replica: Some(broker),
             compaction: None,
             offloaded_start: None,

@@ -143,7 +143,7 @@ impl Replica {
                 truncation = Truncation::To(start);
             }
         }
-        self.truncate(position, |_| (truncation, TruncationReason::CorruptEpoch))
+        self.truncate(position, StrayKind::OnlyCopy, |_| (truncation, TruncationReason::CorruptEpoch))
     }
 
     /// Appends the leader's response to a fetch from `position` (`ReplicaFetcherThread.processPartitionData`), up to
@@ -226,12 +226,14 @@ impl Replica {
     /// Truncates the log at the divergence that the leader reported for a fetch from `position`
     /// (`AbstractFetcherThread.truncateOnFetchResponse`). The leader's high watermark and log start offset arrive with
     /// the next fetch. Records that may have been acknowledged are quarantined first, and a later call truncates them.
+    /// `kind` is what the leader knows of those above the high watermark.
     ///
     /// # Errors
     /// If the disk fails, which takes the replica offline.
     pub fn truncate(
         &mut self,
         position: &FollowerPosition,
+        kind: StrayKind,
         decide: impl FnOnce(&TruncationView<'_>) -> (Truncation, TruncationReason),
     ) -> Result<ReplicationResult, LogError> {
         if !self.is_at(position) {
@@ -243,7 +245,7 @@ impl Replica {
         if let Truncation::To(from) | Truncation::RestartAt(from) = truncation
             && self.log.size() > 0
             && (from < self.state.high_watermark() || self.may_be_last_copy())
-            && self.start_quarantine(from, StrayKind::OnlyCopy)
+            && self.start_quarantine(from, if from < self.state.high_watermark() { StrayKind::OnlyCopy } else { kind })
         {
             return Ok(ReplicationResult { is_current: true, ..ReplicationResult::default() });
         }

@@ -92,6 +92,9 @@ impl Replica {
             return UpdateResult::BehindLog;
         }
         self.update_placeholder(update);
+        if update.leader.is_none() {
+            self.note_clean_epochs();
+        }
         let isr = self.state.isr();
         let was_elected = self.state.is_elected();
         let transition = self.state.on_metadata(update, monotonic_now());

@@ -327,7 +327,7 @@ impl TestCluster {
                     let local: Option<EpochEnd> = view.epoch_end(leader.leader_epoch);
                     truncation::on_diverging_epoch(&requested, leader, local, Offset::ZERO)
                 };
-                node.partition.locked().truncate(&requested, truncation).unwrap()
+                node.partition.locked().truncate(&requested, storage::StrayKind::OnlyCopy, truncation).unwrap()
             }
             None => {
                 let data = LeaderData {

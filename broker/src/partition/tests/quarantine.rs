@@ -2,10 +2,14 @@
 
 use super::*;
 use crate::event::TruncationReason;
-use crate::partition::{position::Truncation, replica::replicating::LeaderData};
+use crate::partition::{
+    position::{EpochEnd, Truncation},
+    replica::replicating::LeaderData,
+};
 use metadata::record::{LeaderRecoveryState, Record};
 use protocol::ids::DirectoryId;
 use runtime::simulation::disk::{DiskFaults, FileCorruption};
+use storage::StrayKind;
 
 /// No test here depends on the reason of a truncation.
 const REASON: TruncationReason = TruncationReason::CorruptEpoch;
@@ -35,7 +39,11 @@ async fn follower() -> Fixture {
 /// Requests a truncation as a fetch response would, and returns the resulting log end offset.
 fn truncate(fixture: &Fixture, to: i64) -> i64 {
     let position = fixture.partition.locked().follower_position(LeaderEpoch(1)).unwrap();
-    fixture.partition.locked().truncate(&position, |_| (Truncation::To(Offset(to)), REASON)).unwrap();
+    fixture
+        .partition
+        .locked()
+        .truncate(&position, StrayKind::OnlyCopy, |_| (Truncation::To(Offset(to)), REASON))
+        .unwrap();
     fixture.partition.status().log_end_offset.0
 }
 
@@ -99,7 +107,11 @@ fn follower_quarantines_nothing_when_empty_log_restarts_at_lower_offset() {
         // The leader's log starts at 15, inside a batch that starts at 10.
         for start in [Offset(15), Offset(10)] {
             let position = fixture.partition.locked().follower_position(LeaderEpoch(1)).unwrap();
-            fixture.partition.locked().truncate(&position, |_| (Truncation::RestartAt(start), REASON)).unwrap();
+            fixture
+                .partition
+                .locked()
+                .truncate(&position, StrayKind::OnlyCopy, |_| (Truncation::RestartAt(start), REASON))
+                .unwrap();
             wait_for_copy().await;
             assert_eq!((fixture.partition.status().log_end_offset, strays(&fixture)), (start, 0));
         }
@@ -153,8 +165,34 @@ fn replica_keeps_records_predating_unclean_election_until_it_follows_new_leader(
     });
 }
 
-/// Applies metadata in which broker 3 wins an unclean election in leader epoch 1.
-fn elect_uncleanly(fixture: &Fixture) {
+#[test]
+fn leader_tells_which_diverging_records_a_clean_election_had_passed_over() {
+    run(|| async {
+        let fixture = Fixture::leading(&[1]).await;
+        for leader_epoch in [1, 3] {
+            fixture.append(Acks::None).unwrap();
+            if leader_epoch == 3 {
+                fixture
+                    .context
+                    .image
+                    .set(Arc::new(leaderless(&fixture, LeaderEpoch(2)).finish().0), &Default::default());
+                fixture.partition.locked().note_clean_epochs();
+            }
+            fixture.update(1, leader_epoch, leader_epoch, &[1]);
+            wait_for_copy().await;
+        }
+        fixture.append(Acks::None).unwrap();
+
+        let is_uncommitted = |leader_epoch, end_offset| {
+            let end = EpochEnd { leader_epoch: LeaderEpoch(leader_epoch), end_offset: Offset(end_offset) };
+            fixture.partition.locked().was_passed_over_cleanly(end)
+        };
+        assert_eq!([is_uncommitted(0, 1), is_uncommitted(1, 2)], [true, false]);
+    });
+}
+
+/// Returns metadata in which the partition has no leader, and only broker 1 is in sync.
+fn leaderless(fixture: &Fixture, leader_epoch: LeaderEpoch) -> Delta {
     let mut delta = Delta::new(&fixture.context.image.get());
     let topic_id = tp().topic_id;
     let partition = tp().partition;
@@ -168,13 +206,19 @@ fn elect_uncleanly(fixture: &Fixture) {
         elr: Vec::new(),
         last_known_elr: Vec::new(),
         leader: None,
-        leader_epoch: LeaderEpoch(0),
+        leader_epoch,
         partition_epoch: PartitionEpoch(0),
         leader_recovery_state: LeaderRecoveryState::Recovered,
     });
+    delta
+}
+
+/// Applies metadata in which broker 3 wins an unclean election in leader epoch 1.
+fn elect_uncleanly(fixture: &Fixture) {
+    let mut delta = leaderless(fixture, LeaderEpoch(0));
     delta.apply(&Record::PartitionChange {
-        topic_id,
-        partition,
+        topic_id: tp().topic_id,
+        partition: tp().partition,
         isr: Some(ids(&[3])),
         elr: None,
         last_known_elr: None,
