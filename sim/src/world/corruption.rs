@@ -200,7 +200,9 @@ impl SimCluster {
                     .is_some_and(|(other, first)| other == directory && first.get(..segment.len()) <= Some(segment))
             };
             let is_being_cleaned = kind == SegmentKind::Closed && files.iter().any(is_its_copy);
-            let allowed = !is_being_cleaned && !super::file_kinds::is_journaled(&path, &files) && self.ledger().budget().may_corrupt(BrokerId(id), tp, &at_risk);
+            let allowed = !is_being_cleaned
+                && !super::file_kinds::is_journaled(&path, &files)
+                && self.ledger().budget().may_corrupt(BrokerId(id), tp, &at_risk);
             allowed.then(|| Candidate { disk: disk.clone(), name: directory.to_owned(), tp, path })
         });
         found.collect()

@@ -78,7 +78,8 @@ const TABLE: &[(&str, FileKind)] = &[
 /// Returns whether `path` is a segment with entries in the journal, whose replay would undo a corruption.
 pub fn is_journaled(path: &str, all_paths: &[String]) -> bool {
     let Some((directory, name)) = path.rsplit_once('/') else { return false };
-    let tag_of = |other: &String| storage::journal::JournalTag::parse(other.strip_prefix(directory)?.strip_prefix('/')?);
+    let tag_of =
+        |other: &String| storage::journal::JournalTag::parse(other.strip_prefix(directory)?.strip_prefix('/')?);
     all_paths.iter().filter_map(tag_of).any(|tag| crate::event::segment_base(name) == Some(tag.segment))
 }
 

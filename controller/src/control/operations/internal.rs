@@ -5,7 +5,10 @@ use crate::control::{ControllerState, MetadataDraft, alter_configs, brokers, fea
 use metadata::{
     config::broker_keys,
     event::FencingReason,
-    image::{JOURNAL_VERSION, JOURNAL_VERSION_MAX, KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX, supported_metadata_versions},
+    image::{
+        JOURNAL_VERSION, JOURNAL_VERSION_MAX, KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX,
+        supported_metadata_versions,
+    },
     record::Record,
 };
 use protocol::{

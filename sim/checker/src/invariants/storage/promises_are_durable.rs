@@ -65,7 +65,10 @@ impl Check for PromisesAreDurable {
                 Ok(())
             }
             AnyEvent::Log(LogEvent::Journaled { .. }) if !ledger.metadata.image.features.has_journal() => {
-                fail!(Node(node), "node {node} relies on its journal, which the earlier build that it may return to ignores")
+                fail!(
+                    Node(node),
+                    "node {node} relies on its journal, which the earlier build that it may return to ignores"
+                )
             }
             AnyEvent::Inspection(Inspection::Promise(promise)) => {
                 self.judge(node, promise).map_err(|what| failure!(Node(node), "node {node} {what}"))

@@ -16,9 +16,14 @@ impl Ledger {
                 self.nodes.replica_mut(broker, tp).log_event(cleaned, event);
             }
             // A sync that was in progress when its log was deleted still completes.
-            LogEvent::Synced { .. } | LogEvent::Journaled { .. } | LogEvent::TruncationSynced { .. } | LogEvent::TailVerified { .. }
+            LogEvent::Synced { .. }
+            | LogEvent::Journaled { .. }
+            | LogEvent::TruncationSynced { .. }
+            | LogEvent::TailVerified { .. }
                 if self.nodes.replica(broker, tp).is_none() => {}
-            LogEvent::Synced { up_to, .. } | LogEvent::Journaled { up_to, .. } => self.nodes.replica_mut(broker, tp).synced_up_to(*up_to),
+            LogEvent::Synced { up_to, .. } | LogEvent::Journaled { up_to, .. } => {
+                self.nodes.replica_mut(broker, tp).synced_up_to(*up_to)
+            }
             LogEvent::Deleted { .. } => {
                 self.nodes.node_mut(broker).delete_log(tp);
                 self.replica_removed(broker, tp);

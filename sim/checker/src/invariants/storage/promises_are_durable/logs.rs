@@ -28,9 +28,13 @@ pub(super) fn judge(
         LogAction::FirstAppends { base_offset, root } => require_writable(log, root, *base_offset, recovery_points),
         LogAction::Flushes(point) => require_flushed(log, epochs, *point),
         LogAction::Journals { up_to, journal } => require_flushed(&after_replay(log, journal), epochs, *up_to),
-        LogAction::EndsTruncation => require_truncated(log).and_then(|()| require_no_tags_below(log.durable_files(), ALL)),
+        LogAction::EndsTruncation => {
+            require_truncated(log).and_then(|()| require_no_tags_below(log.durable_files(), ALL))
+        }
         LogAction::DeletesSegment { base_offset, root } => require_replaced(log, root, *base_offset),
-        LogAction::SwapsCleanedSegment(to) => require_epochs_below(log, epochs, *to).and_then(|()| require_no_tags_below(log.durable_files(), *to)),
+        LogAction::SwapsCleanedSegment(to) => {
+            require_epochs_below(log, epochs, *to).and_then(|()| require_no_tags_below(log.durable_files(), *to))
+        }
         LogAction::EndsCompaction(to) => require_swapped(log, *to),
         LogAction::DeletesRecords { before, root } => require_log_start(log, root, *before),
         LogAction::PromotesCopy => require_all(log),
