@@ -54,13 +54,22 @@ fn check_name(what: &str, name: &str) -> Result<(), String> {
 /// # Errors
 /// Describes the first problem, with its file and line.
 pub fn load_text(name: &str, text: &str) -> Result<ScenarioFile, ScenarioError> {
+    load_text_with(name, text, None)
+}
+
+/// Like [`load_text`]. With a `refusal`, it reads no other file.
+///
+/// # Errors
+/// Also the refusal, with the line that names a file.
+pub fn load_text_with(name: &str, text: &str, refusal: Option<&str>) -> Result<ScenarioFile, ScenarioError> {
     let parent = Path::new(name).parent().unwrap_or(Path::new(""));
     let resolve = |path: &str| match Path::new(path).is_absolute() {
         true => path.to_owned(),
         false => path_between(Path::new(""), &parent.join(path)).display().to_string(),
     };
-    let read = &|path: &str| text::read(Path::new(path));
-    let read_data = &|path: &str| text::read_data(Path::new(path));
+    let admit = || refusal.map_or(Ok(()), |refusal| Err(refusal.to_owned()));
+    let read = &|path: &str| admit().and_then(|()| text::read(Path::new(path)));
+    let read_data = &|path: &str| admit().and_then(|()| text::read_data(Path::new(path)));
     scenario::load(text, &FileContext { name, resolve: &resolve, read, read_data, check: &check })
 }
 

@@ -3,6 +3,7 @@
 //! and the run directories in [`folder`]. Nothing here prints: a caller passes a function that shows the progress.
 
 pub mod advice;
+pub mod downloaded;
 pub mod driver;
 pub mod folder;
 pub mod interruption;

@@ -2,7 +2,9 @@
 
 use crate::{
     batch::{driver::PROCESS_FAILURE, interruption::EXIT_INTERRUPTED},
-    failure, run_history,
+    failure,
+    references::Secrets,
+    run_history,
 };
 use runtime::{
     task::{TerminationSignals, block_on_real},
@@ -29,7 +31,9 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// A result keeps so many of the last lines that its command has printed, as far as they fit into so many bytes.
 const OUTPUT_LINES_MAX: usize = 20;
-const OUTPUT_BYTES_MAX: u64 = 4_000;
+const OUTPUT_BYTES_MAX: usize = 4_000;
+/// So many bytes are masked before they are cut, because the end of a secret would not be recognized.
+const MASKED_BYTES_MAX: u64 = 64_000;
 
 /// Executes each command, and gives the run its verdict. A command that cannot check the run makes it an error.
 pub fn execute_all(scenario: &Scenario, outcome: &mut RunOutcome) {
@@ -38,8 +42,14 @@ pub fn execute_all(scenario: &Scenario, outcome: &mut RunOutcome) {
     }
     let history = run_history::json_lines(&outcome.recorded, &HostNames::of(scenario), &RunFilter::default());
     let mut results = outcome.assertions.clone();
-    for (assertion, result) in scenario.assertions.iter().zip(&mut results).filter(|(it, _)| !it.command.is_empty()) {
-        match execute(assertion, &history) {
+    let (stored, values) = Secrets::for_commands(scenario);
+    for (assertion, result) in stored.assertions.iter().zip(&mut results).filter(|(it, _)| !it.command.is_empty()) {
+        if let Err(missing) = values.check_complete() {
+            result.observed = missing;
+            continue;
+        }
+        let command = assertion.command.iter().map(|word| values.reveal(word)).collect();
+        match execute(&Assertion { command, ..assertion.clone() }, &history) {
             Ok(ended) => ended.judge(result),
             // The handler of the signal has taken the place of its default action.
             Err(error) if error.kind() == io::ErrorKind::Interrupted => std::process::exit(EXIT_INTERRUPTED.into()),
@@ -125,8 +135,8 @@ fn execute(assertion: &Assertion, history: &[u8]) -> io::Result<EndedCommand> {
     });
 
     let mut tail = Vec::new();
-    output.seek(SeekFrom::Start(output.metadata()?.len().saturating_sub(OUTPUT_BYTES_MAX)))?;
-    output.take(OUTPUT_BYTES_MAX).read_to_end(&mut tail)?;
+    output.seek(SeekFrom::Start(output.metadata()?.len().saturating_sub(MASKED_BYTES_MAX)))?;
+    output.take(MASKED_BYTES_MAX).read_to_end(&mut tail)?;
     Ok(EndedCommand { status: status?, has_read: unread_bytes? < history.len() as u64, output: last_lines(&tail) })
 }
 
@@ -155,9 +165,10 @@ fn wait(child: &mut Child, limit: Duration) -> io::Result<Result<ExitStatus, Dur
     status
 }
 
-/// Returns the last lines that are not blank, without the characters that control a terminal.
+/// Returns the last lines that are not blank, without secrets and without the characters that control a terminal.
 fn last_lines(output: &[u8]) -> Vec<String> {
-    let text = String::from_utf8_lossy(output);
+    let masked = secrets::mask_program_log(&String::from_utf8_lossy(output));
+    let text = &masked[masked.ceil_char_boundary(masked.len().saturating_sub(OUTPUT_BYTES_MAX))..];
     let lines = text.lines().map(|line| line.replace(char::is_control, " ").trim_end().to_owned());
     let mut lines = Vec::from_iter(lines.filter(|line| !line.is_empty()));
     lines.split_off(lines.len().saturating_sub(OUTPUT_LINES_MAX))

@@ -8,6 +8,7 @@ pub mod check_command;
 pub mod event_log;
 pub mod failure;
 mod findings;
+pub mod references;
 pub mod report;
 pub mod run_history;
 pub mod state;

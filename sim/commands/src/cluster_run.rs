@@ -21,7 +21,9 @@ use crate::commands::{
     batch_report::HOW_TO_WAIVE,
     checklist::{self, CheckedItem},
     results,
+    trust::TrustArgs,
 };
+use analysis::batch::downloaded;
 use cli::output::{CliError, OutputFormat, print_json};
 use judgement::HistoryRecorder;
 use open_questions::Participants;
@@ -39,6 +41,8 @@ use std::{
     sync::Arc,
 };
 use supervisor::{ClusterPlan, EventPrinter, KafkaInstallation, PortChoice, SecurityFlags, TemporaryCluster};
+
+const STORE_KEY: &str = "remote.log.storage.url";
 
 // Not a doc comment, which clap would show as the description of the command.
 #[derive(clap::Args)]
@@ -69,6 +73,8 @@ pub struct ClusterRunArgs {
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
+    #[command(flatten)]
+    trust: TrustArgs,
 }
 
 /// Prints the events of a timeline that starts now: to standard output, or to standard error if the output is JSON.
@@ -86,6 +92,7 @@ fn event_printer(format: OutputFormat) -> EventPrinter {
 impl ClusterRunArgs {
     /// Runs each variant of the scenario on a new cluster, and prints the results.
     pub async fn run(self) -> Result<ExitCode, CliError> {
+        self.trust.apply();
         let ScenarioFile { variants, ignored, .. } = load(&self.scenario)?;
         let mut notes = ignored.notes(self.verbose);
         for Variant { scenario, .. } in &variants {
@@ -198,7 +205,7 @@ impl ClusterRunArgs {
         } else {
             let folder = cluster.keep().await?;
             #[allow(clippy::disallowed_methods, reason = "this command is never simulated")]
-            std::fs::write(folder.join("history.txt"), events)?;
+            std::fs::write(folder.join("history.txt"), secrets::mask(&events, secrets::Syntax::Plain))?;
             if let Some(outcomes) = by_topic {
                 #[allow(clippy::disallowed_methods, reason = "this command is never simulated")]
                 std::fs::write(folder.join("topics.json"), serde_json::json!(outcomes).to_string())?;
@@ -288,11 +295,18 @@ fn exit_code(results: &[(Option<String>, RunOutcome)]) -> u8 {
 
 /// Loads a scenario file, or else a built-in scenario.
 fn load(source: &str) -> Result<ScenarioFile, CliError> {
-    let loaded = if source.ends_with(".toml") || Path::new(source).is_file() {
-        loading::load_file(source)
-    } else {
-        let (name, text) = token::builtin_scenario(source).map_err(CliError::usage)?;
-        loading::load_text(name, text)
-    };
-    loaded.map_err(|error| CliError::usage(error.to_string()))
+    if source.ends_with(".toml") || Path::new(source).is_file() {
+        let file = downloaded::load(source).map_err(CliError::usage)?;
+        // Real nodes would write to that directory, or send the user's credentials to that server.
+        let names_store = file.variants.iter().any(|variant| variant.scenario.to_toml().contains(STORE_KEY));
+        if names_store && downloaded::is_untrusted(Path::new(source)) {
+            return Err(CliError::usage(format!(
+                "nothing was run, because {source} may be a stranger's, and sets {STORE_KEY}: read that file, and copy it \
+                 to your project if you trust it"
+            )));
+        }
+        return Ok(file);
+    }
+    let (name, text) = token::builtin_scenario(source).map_err(CliError::usage)?;
+    loading::load_text(name, text).map_err(|error| CliError::usage(error.to_string()))
 }

@@ -30,6 +30,7 @@ mod services;
 mod show;
 mod shrink;
 mod sweep;
+pub mod trust;
 
 const EXIT_NOT_DETERMINISTIC: u8 = 3;
 /// The exit code when a run that should fail does not, or fails differently.
@@ -112,6 +113,8 @@ pub struct SingleRunArgs {
     report: PathBuf,
     #[arg(long)]
     watch_stdin: bool,
+    #[command(flatten)]
+    trust: trust::TrustArgs,
 }
 
 /// Parses a seed as a scenario file states it: in decimal, or in hexadecimal after `0x`. It must fit into an integer of
@@ -162,7 +165,7 @@ impl SimCommand {
             Self::Pin(pin) => pin.run(),
             Self::List(list) => list.run(),
             Self::Schema => {
-                print!("{}", schema::json());
+                cli::terminal::write_exactly(&schema::json());
                 Ok(ExitCode::SUCCESS)
             }
             Self::Selftest(selftest) => selftest.run(),
@@ -189,6 +192,7 @@ impl SingleRunArgs {
         if self.watch_stdin {
             exit_when_stdin_closes()?;
         }
+        self.trust.apply();
         let job = SimJob { source: self.source, seed: self.seed, mutant: self.mutant };
         let keep = self.trace.then_some(0..u64::MAX);
         let focus = self.focus.map(SimTime::from_nanos);
@@ -218,12 +222,13 @@ impl SingleRunArgs {
                 check_command::execute_all(&variant.scenario, &mut outcome);
             }
             if let Some(path) = &self.out {
-                folder::record(path, &folder::portable_source(&job), (&job, &variant), &outcome).map_err(cli_error)?;
+                folder::record(path, (&job, &variant), &outcome).map_err(cli_error)?;
             }
             outcome
         };
         outcome.cpu_seconds = driver::cpu_seconds();
-        runtime::task::block_on_real(folder::write(&self.report, &serde_json::to_vec(&outcome)?)).map_err(cli_error)?;
+        runtime::task::block_on_real(folder::write_exactly(&self.report, &serde_json::to_vec(&outcome)?))
+            .map_err(cli_error)?;
         // Exit directly, so that a stuck thread or leaked tasks of the run end with the process.
         std::process::exit(0)
     }

@@ -47,7 +47,7 @@ impl Progress {
 
     /// Replaces the message.
     pub fn set(&self, message: impl Into<String>) {
-        self.line.set_message(message.into());
+        self.line.set_message(secrets::mask(&message.into(), secrets::Syntax::Plain));
     }
 
     /// Hides the line while `print` writes to the terminal.

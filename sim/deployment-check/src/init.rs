@@ -113,7 +113,7 @@ fn write_missing(files: &[ProjectFile<'_>], print: &dyn Fn(&str)) -> Result<(), 
         if exists(path) {
             print(&format!("kept  {shown:width$}  exists already"));
         } else {
-            block_on_real(folder::write(path, text.as_bytes()))?;
+            block_on_real(folder::write(path, text))?;
             print(&format!("wrote {shown:width$}  {purpose}"));
         }
     }

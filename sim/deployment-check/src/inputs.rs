@@ -91,6 +91,7 @@ pub(crate) fn read_paths(paths: &[(String, FileRole)], options: &ReadOptions) ->
 
 impl InputFile {
     pub(crate) fn new(path: String, TextFile { text, mark }: TextFile, role: FileRole) -> Self {
+        secrets::remember_file(&text);
         let mark = mark.map(|mark| match mark {
             ByteOrderMark::Utf8 => EncodingMark::Utf8,
             ByteOrderMark::Utf16 => EncodingMark::Utf16,

@@ -24,8 +24,8 @@ use crate::{
     input,
     made_ids::{LearnedIds, MadeIds},
     obstacle::Obstacle,
-    secrets::{Masks, Secrets, Variables},
 };
+use analysis::references::Secrets;
 use bytes::{Bytes, BytesMut};
 use collections::SortedMap;
 use http_input::HttpInput;
@@ -106,29 +106,10 @@ struct Sockets {
     tls: Option<ServiceTls>,
     logins: Logins,
     secrets: Secrets,
-    masks: Arc<Masks>,
     /// The same as the harness has. With these, the traffic of a database can be read without entering the recording.
     made_ids: Lock<MadeIds>,
     /// How many processes of the service have started.
     starts: AtomicU32,
-}
-
-/// Returns the scenario as a harness sees it and a run directory stores it: with references in place of its passwords.
-pub fn without_secrets(scenario: &Scenario) -> Scenario {
-    let mut scenario = scenario.clone();
-    Secrets::take_from(&mut scenario, &environment());
-    scenario
-}
-
-/// Returns the variables that a rerun of the stored scenario needs, and that this environment lacks.
-pub fn missing_variables(scenario: &Scenario) -> Vec<String> {
-    Vec::from_iter(Secrets::take_from(&mut without_secrets(scenario), &environment()).into_missing())
-}
-
-fn environment() -> Variables {
-    std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect()
 }
 
 impl Host {
@@ -138,9 +119,7 @@ impl Host {
     /// # Errors
     /// There is no free port, or the temporary directory cannot be written.
     pub async fn open(scenario: &Scenario) -> io::Result<(Self, HostLink)> {
-        let environment = environment();
-        let mut hidden = scenario.clone();
-        let secrets = Secrets::take_from(&mut hidden, &environment);
+        let (hidden, secrets) = Secrets::for_commands(scenario);
         let service = &secrets.reveal_service(hidden.service().expect("the scenario has a service"));
         let (commands, commanded) = mpsc::unbounded_channel();
         let (reported, events) = mpsc::unbounded_channel();
@@ -155,7 +134,6 @@ impl Host {
             is_incomplete: AtomicBool::new(false),
             tls: service.tls.then(ServiceTls::new).transpose()?,
             logins: Logins::new(service),
-            masks: Arc::new(secrets.masks(&environment)),
             secrets,
             // The proxy of a database takes this lock while it holds that of its connection.
             made_ids: Lock::new(LockRank::ServiceProcesses, MadeIds::default()),
@@ -179,7 +157,7 @@ impl Host {
         let http_input = sockets.or_fail(HttpInput::new(service));
         let webhook = sockets.or_fail(Webhook::listen(scenario).await);
         let database_ports = sockets.or_fail(database::listen(scenario).await);
-        let mut processes = Processes::new(service, (&ports, registry_url), files, sockets.masks.clone(), reported)?;
+        let mut processes = Processes::new(service, (&ports, registry_url), files, reported)?;
         processes.define("PORT", "{port}", http_input.ports.iter().map(u16::to_string).collect());
         processes.define("WEBHOOK_URL", "{webhook}", webhook.urls.clone());
         database::define_addresses(service, &database_ports, &mut processes);
@@ -217,7 +195,7 @@ impl Host {
         self.tasks.push(task::spawn("output-mirror", async move {
             let mut mirrored = String::new();
             loop {
-                let latest = processes.masks.hide_in_log(&String::from_iter(processes.latest_output()));
+                let latest = secrets::mask_program_log(&String::from_iter(processes.latest_output()));
                 if latest != mirrored && std::fs::write(&path, &latest).is_ok() {
                     mirrored = latest;
                 }

@@ -1,10 +1,13 @@
 //! Runs with a user's service. Each has its own process and takes real time, and only its recording repeats it exactly.
 
-use crate::{LiveFiles, Recording, harness::RunStatus, oracle, without_secrets};
-use analysis::batch::{
-    BatchError,
-    driver::{self, JobResult, ProcessOptions},
-    folder,
+use crate::{LiveFiles, Recording, harness::RunStatus, oracle};
+use analysis::{
+    batch::{
+        BatchError,
+        driver::{self, JobResult, ProcessOptions},
+        folder,
+    },
+    references::without_secrets,
 };
 use collections::SortedSet;
 use protocol::wording::counted;
@@ -202,7 +205,7 @@ pub fn run_here(
     outcome.traffic = replayed.traffic;
     let write = |path| {
         write_recording(path, &recording)?;
-        folder::record(path, &folder::portable_source(job), (job, &variant), &outcome).map(|()| path.to_owned())
+        folder::record(path, (job, &variant), &outcome).map(|()| path.to_owned())
     };
     let written = folder.map(write).transpose();
     let summary = outcome.service.get_or_insert_default();
@@ -221,9 +224,9 @@ pub fn run_here(
 pub fn write_recording(path: &Path, recording: &Recording) -> Result<(), BatchError> {
     block_on_real(async {
         for (instance, output) in (1..).zip(&recording.output) {
-            folder::write(&path.join(format!("{}{instance}.log", folder::SERVICE_LOG)), output.as_bytes()).await?;
+            folder::write(&path.join(format!("{}{instance}.log", folder::SERVICE_LOG)), output).await?;
         }
-        folder::write(&path.join(folder::RECORDING), &recording.to_bytes()).await
+        folder::write_exactly(&path.join(folder::RECORDING), &recording.to_bytes()).await
     })
 }
 
@@ -233,6 +236,7 @@ pub fn read_recording(run: &str) -> Result<Recording, BatchError> {
         let message = format!("only a run directory has the recording of a service: write `gregor sim run {run}`");
         return Err(BatchError::Usage(message));
     }
+    folder::without_link(&Path::new(run).join(folder::RECORDING)).map_err(BatchError::Usage)?;
     let bytes = Disk::real_unchecked(Path::new(run)).read(folder::RECORDING).ok();
     let missing =
         || BatchError::Usage(format!("{run}/{} is missing, damaged or from another version", folder::RECORDING));
@@ -303,7 +307,7 @@ impl ServiceRunner {
         let number = self.started.replace(self.started.get() + 1);
         let directory = self.scratch.path().join(number.to_string());
         let path = directory.join(format!("{}.toml", self.name));
-        folder::write(&path, scenario.to_toml().as_bytes()).await?;
+        folder::write_exactly(&path, scenario.to_toml().as_bytes()).await?;
 
         let job =
             SimJob { source: path.to_string_lossy().into_owned(), seed: scenario.seeds_or_default()[0], mutant: None };

@@ -31,14 +31,13 @@ mod overlap;
 mod record_schemas;
 mod run;
 pub mod search;
-mod secrets;
 pub mod shrink;
 pub mod sweep;
 
 pub use explanation::place;
 pub use gateway::Recording;
 pub use harness::Harness;
-pub use host::{Host, HostLink, missing_variables, without_secrets};
+pub use host::{Host, HostLink};
 pub use input::is_made_up;
 pub use overlap::Overlap;
 pub use run::{LiveFiles, attach_output, keep_output, replay, run_live, with_short_waits};

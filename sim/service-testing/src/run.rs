@@ -6,9 +6,12 @@ use crate::{
     gateway::{EventSource, Pacer, Recording},
     host::CUT,
     jobs::{blame_dropped_inputs, is_unusable},
-    obstacle, without_secrets,
+    obstacle,
 };
-use analysis::batch::{BatchError, folder};
+use analysis::{
+    batch::{BatchError, folder},
+    references::without_secrets,
+};
 use runtime::{sync::mpsc, task, time};
 use scenario::{Defaults, Scenario};
 use sim::{
@@ -106,7 +109,7 @@ pub async fn run_live(scenario: &Scenario, seed: u64, files: LiveFiles<'_>) -> i
     let output = host.close().await;
     if let Some(path) = files.output {
         // The verdict does not depend on the file.
-        folder::write(path, whole_output(&output).as_bytes()).await.ok();
+        folder::write(path, &whole_output(&output)).await.ok();
     }
     let mut outcome = ran?;
     let (events, lag) = pacer.stop().await;
@@ -164,7 +167,7 @@ pub async fn keep_output(scenario: &Scenario, outcome: &mut RunOutcome, output: 
             Some(folder) => format!("{}.log", folder.display()).into(),
             None => temporary.tempfile()?.path().to_owned(),
         };
-        folder::write(&path, text.as_bytes()).await.map(|()| path)
+        folder::write(&path, &text).await.map(|()| path)
     };
     let cut = if output.iter().any(|text| text.starts_with(CUT)) { " (too long: its beginning is cut)" } else { "" };
     let line = write().await.map_or_else(|error| error.to_string(), |path| format!("{}{cut}", path.display()));

@@ -47,7 +47,7 @@ const ANALYSIS_LAYERS: Layers = &[
     &["lib"],
     &["batch", "check_command", "report", "state", "trace"],
     &["failure", "findings", "run_history"],
-    &["event_log"],
+    &["event_log", "references"],
 ];
 
 const CHECKER_LAYERS: Layers = &[&["lib"], &["invariants"], &["ledger"], &["event"], &["access", "time"]];

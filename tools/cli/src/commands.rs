@@ -195,17 +195,31 @@ impl Cli {
     }
 }
 
+/// Prints the help or an error of the parser, and exits. Both may quote a secret, from a variable or from an argument.
+fn exit_with(error: &clap::Error) -> ! {
+    let text = error.render().to_string();
+    if crate::terminal::masked(&text) == text {
+        error.exit()
+    }
+    if error.use_stderr() {
+        eprint!("{text}");
+    } else {
+        print!("{text}");
+    }
+    std::process::exit(error.exit_code())
+}
+
 /// Parses the arguments of the process, and runs the selected subcommand, or the development server if there is none.
 pub fn run(program: &Program) -> Result<ExitCode, CliError> {
     let mut gregor = definition(program);
     let matches = match gregor.try_get_matches_from_mut(std::env::args_os()) {
         Ok(matches) => matches,
-        Err(error) => return Err(bootstrap::explain_dir_option(&gregor, &error).unwrap_or_else(|| error.exit())),
+        Err(error) => return Err(bootstrap::explain_dir_option(&gregor, &error).unwrap_or_else(|| exit_with(&error))),
     };
     // A server would keep the definition for as long as it runs.
     drop(gregor);
 
-    let arguments = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let arguments = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
     arguments.init_logging();
     if arguments.command.is_some() && arguments.security.flags().is_enabled() {
         return Err(CliError::usage(

@@ -91,6 +91,7 @@ impl<'a> ConfigProviders<'a> {
             replacements.push((placeholder.as_str().to_owned(), text));
         }
         value.push_str(&written[copied..]);
+        secrets::remember_setting(name, &value);
         Ok((!replacements.is_empty()).then(|| (value, ProvidedValue { written: written.to_owned(), replacements })))
     }
 

@@ -66,6 +66,10 @@ pub fn main(program: &Program) -> ExitCode {
 fn run(program: &Program) -> Result<ExitCode, CliError> {
     let mut args = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
     let name = args.next().unwrap_or_default();
+    let args = Vec::from_iter(args);
+    // What follows `--accept` is the name of a question, which may be that of a password, and a hash.
+    let is_input = |(index, _): &(usize, &String)| *index == 0 || args[index - 1] != "--accept";
+    secrets::remember_command(&Vec::from_iter(args.iter().enumerate().filter(is_input).map(|(_, word)| word.clone())));
     match kafka_tools::run(&name, args) {
         Some(code) => Ok(code),
         None => commands::run(program),

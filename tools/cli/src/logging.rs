@@ -19,6 +19,7 @@ use runtime::{
     log_writer::LogWriter,
     time::{format_wall, wall_now},
 };
+use secrets::Syntax;
 use serde_json::json;
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
@@ -165,10 +166,13 @@ fn log_panics() {
     }));
 }
 
-/// Writes a block of lines, the last newline included, to standard error, after the log lines that are queued.
+/// Writes a block of lines, the last newline included, to standard error without its secrets, after the log lines that are queued.
 pub fn write_line(line: &[u8]) {
     let line = String::from_utf8_lossy(line);
-    let line = if IS_JSON.get().is_some() { escaping::json(&line) } else { line.into_owned() };
+    let line = match IS_JSON.get() {
+        Some(()) => secrets::mask(&escaping::json(&line), Syntax::Json),
+        None => secrets::mask(&line, Syntax::Plain),
+    };
     let line = escaping::block(&line);
     match BACKGROUND.get() {
         Some(writer) => writer.push(line.as_bytes()),

@@ -2,6 +2,7 @@
 
 pub use protocol::wording::{comma_list, counted};
 
+use crate::terminal;
 use administration::{changes::ChangeFailure, escaping};
 use comfy_table::{Table, presets};
 use serde::Serialize;
@@ -78,13 +79,19 @@ pub(crate) fn advise_execute() {
 }
 
 /// Hides the panic of a task that returns from a blocking call after the command has ended, and finds tokio's timers
-/// stopped.
+/// stopped. Masks the secrets in any other.
 pub fn hide_panics_at_shutdown() {
     let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let message = panic.payload().downcast_ref::<String>();
-        if !message.is_some_and(|message| message.ends_with("but it is being shutdown.")) {
+        if message.is_some_and(|message| message.ends_with("but it is being shutdown.")) {
+            return;
+        }
+        let report = panic.to_string();
+        if terminal::masked(&report) == report {
             previous_hook(panic);
+        } else {
+            crate::logging::announce_lines(tracing::Level::ERROR, &report);
         }
     }));
 }
@@ -115,6 +122,8 @@ pub enum OutputFormat {
 /// Formats rows under headings, with each column as wide as its widest cell.
 pub fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let mut table = Table::new();
+    // A mask changes the width of its cell.
+    let rows = rows.iter().map(|row| Vec::from_iter(row.iter().map(|cell| terminal::masked(cell))));
     table.load_style(presets::NOTHING).set_header(headings).add_rows(rows);
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
@@ -219,9 +228,15 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// Prints a value as one JSON document.
+/// Prints a value as one JSON document, without its secrets.
 pub fn print_json(value: &impl Serialize) -> Result<(), CliError> {
-    print!("{}\n", escaping::json(&serde_json::to_string_pretty(value)?));
+    terminal::write_json(&(serde_json::to_string_pretty(value)? + "\n"));
+    Ok(())
+}
+
+/// Like [`print_json`], for the user's own data, or a credential that gregor has made for the user.
+pub(crate) fn print_json_exactly(value: &impl Serialize) -> Result<(), CliError> {
+    terminal::write_exactly(&(escaping::json(&serde_json::to_string_pretty(value)?) + "\n"));
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The one place where text reaches standard output and standard error, and is escaped.
+//! The one place where text reaches standard output and standard error, and is escaped and masked.
 //!
 //! These macros take the place of the standard library's in the crates of the commands, so no caller can forget it.
 //!
@@ -9,10 +9,13 @@
 //! | Data, such as records | `DataOutput` | Kept | Escaped on a terminal, and kept in a pipe or a file |
 //!
 //! `format_lines!` lays out a block from sentences.
+//!
+//! All but data loses its [`secrets`]. A line whose purpose is to hand the user a credential needs `println_credential!`.
 
 pub use administration::escaping;
 
 use crate::output::{CliError, stdout_error};
+use secrets::Syntax;
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 
 /// Like `format!`, but escapes the control characters and the line breaks of the values.
@@ -30,11 +33,16 @@ macro_rules! println {
     ($($arguments:tt)+) => { $crate::terminal::write_or_exit(&::std::format!("{}\n", $crate::format_lines!($($arguments)+))) };
 }
 
+/// Like `println!`, for a line with a credential that gregor has made for the user.
+macro_rules! println_credential {
+    ($($arguments:tt)+) => { $crate::terminal::write_exactly(&::std::format!("{}\n", $crate::format_lines!($($arguments)+))) };
+}
+
 /// Prints a sentence to standard error. No value can steer the terminal or add a line.
 #[macro_export]
 macro_rules! eprintln {
     () => { ::std::eprintln!() };
-    ($($arguments:tt)+) => { ::std::eprintln!("{}", $crate::advice::with_connection($crate::format_lines!($($arguments)+))) };
+    ($($arguments:tt)+) => { ::std::eprintln!("{}", $crate::terminal::masked(&$crate::advice::with_connection($crate::format_lines!($($arguments)+)))) };
 }
 
 /// Prints a block of lines to standard output. No value can steer the terminal.
@@ -46,12 +54,27 @@ macro_rules! print {
 /// Prints a block of lines to standard error. No value can steer the terminal.
 #[macro_export]
 macro_rules! eprint {
-    ($($arguments:tt)+) => { ::std::eprint!("{}", $crate::terminal::escaping::block(&::std::format!($($arguments)+))) };
+    ($($arguments:tt)+) => { ::std::eprint!("{}", $crate::terminal::masked(&$crate::terminal::escaping::block(&::std::format!($($arguments)+)))) };
+}
+
+/// Returns a text without its secrets.
+pub fn masked(text: &str) -> String {
+    secrets::mask(text, Syntax::Plain)
+}
+
+/// Writes text that is escaped already to standard output, without its secrets.
+pub fn write_or_exit(text: &str) {
+    write_exactly(&masked(text));
+}
+
+/// Writes lines of JSON to standard output, without their secrets.
+pub fn write_json(lines: &str) {
+    write_exactly(&secrets::mask(&escaping::json(lines), Syntax::Json));
 }
 
 /// Writes text that is escaped already to standard output. If that fails, the process exits: silently if the reader has
 /// closed the pipe, as in `gregor sim list | head -1`, and otherwise with one line.
-pub fn write_or_exit(text: &str) {
+pub fn write_exactly(text: &str) {
     let Err(error) = io::stdout().lock().write_all(text.as_bytes()) else { return };
     let CliError { message, code } = stdout_error(error);
     if !message.is_empty() {

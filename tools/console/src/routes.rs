@@ -16,6 +16,7 @@ use axum::{
     routing::{get, post},
 };
 use runtime::sync::{OwnedSemaphorePermit, Semaphore};
+use secrets::Syntax;
 use std::sync::Arc;
 
 /// How many responses with a whole record may be on their way at once. Each can have tens of megabytes.
@@ -50,7 +51,7 @@ const ASSETS: [(&str, &str, &[&str]); 5] = [
 
 pub(crate) fn router(console: Arc<Console>, policy: AccessPolicy) -> Router {
     let in_turn = middleware::from_fn_with_state(Arc::new(Semaphore::new(RECORD_RESPONSES_MAX)), respond_in_turn);
-    let mut router = Router::new()
+    let views = Router::new()
         .route("/", get(overview::page))
         .route("/what-if", get(what_if::page))
         .route("/broker", get(pages::broker::configuration))
@@ -58,20 +59,23 @@ pub(crate) fn router(console: Arc<Console>, policy: AccessPolicy) -> Router {
         .route("/topics", get(topics::list))
         .route("/topic", get(topics::partitions))
         .route("/topic/configuration", get(topics::configuration))
-        .route("/messages", get(messages::page))
-        .route("/messages/stream", get(messages::stream))
-        .route("/messages/export", get(pages::export::download))
-        .route("/record", get(pages::record::details).layer(in_turn.clone()))
-        .route("/record/outcomes", get(pages::outcomes::look_up))
-        .route("/record/value", get(pages::record::value).layer(in_turn))
         .route("/schemas", get(pages::schemas::list))
-        .route("/schema", get(pages::schemas::details))
         .route("/groups", get(groups::list))
         .route("/group", get(groups::details))
         .route("/timeline", get(pages::timeline::page))
         .route("/timeline/recording", get(pages::timeline::recording))
         .route("/scenario", get(pages::timeline::scenario_dialog))
         .route("/scenario/file", get(pages::timeline::scenario_download))
+        .route_layer(middleware::map_response(mask_secrets));
+    // Records and schemas must stay exact, and so must the values of a form, which go back to the cluster.
+    let mut router = views
+        .route("/messages", get(messages::page))
+        .route("/messages/stream", get(messages::stream))
+        .route("/messages/export", get(pages::export::download))
+        .route("/record", get(pages::record::details).layer(in_turn.clone()))
+        .route("/record/outcomes", get(pages::outcomes::look_up))
+        .route("/record/value", get(pages::record::value).layer(in_turn))
+        .route("/schema", get(pages::schemas::details))
         .route("/actions/{name}", get(actions::dialog).post(actions::run))
         .route("/actions/{name}/preview", post(actions::preview));
     for (path, media_type, parts) in ASSETS {
@@ -79,6 +83,16 @@ pub(crate) fn router(console: Arc<Console>, policy: AccessPolicy) -> Router {
     }
     let guard = middleware::from_fn_with_state(Arc::new(policy), access::guard);
     router.fallback(pages::not_found).layer(guard).with_state(console)
+}
+
+/// Masks the secrets in a page, or in a document of JSON or TOML.
+async fn mask_secrets(response: Response) -> Response {
+    let (mut parts, body) = response.into_parts();
+    let is_page = parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+    let syntax = if is_page { Syntax::Markup } else { Syntax::Json };
+    let bytes = body::to_bytes(body, usize::MAX).await.expect("the body of a view is in memory");
+    parts.headers.remove(header::CONTENT_LENGTH);
+    Response::from_parts(parts, secrets::mask(&String::from_utf8_lossy(&bytes), syntax).into())
 }
 
 /// The body of a response, which keeps its permit until it has been sent.

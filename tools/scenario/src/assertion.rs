@@ -60,7 +60,8 @@ pub struct Assertion {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub within: Option<TimeSpan>,
     /// A program and its arguments, such as `["python3", "billed_once.py"]`. It reads the run's history as JSON lines on
-    /// standard input. Exit code 0 passes, and 1 fails the run with what the program has printed.
+    /// standard input. Exit code 0 passes, and 1 fails the run with what the program has printed. `{env:NAME}` expands to
+    /// that environment variable.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub command: Vec<String>,
     /// For `command`: the directory in which it runs, from the scenario file. The default is that of the file.
@@ -205,7 +206,7 @@ impl Assertion {
 impl fmt::Display for Assertion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.condition() {
-            None => return write!(f, "command {}", self.command.join(" ")),
+            None => return write!(f, "command {}", secrets::hide_in_command(&self.command)),
             Some(("that", condition)) => write!(f, "{condition}")?,
             Some((key, condition)) => write!(f, "{key} {condition}")?,
         }

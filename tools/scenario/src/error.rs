@@ -62,7 +62,11 @@ impl ScenarioError {
                 "'topic' is missing: a scenario needs a [[topic]]".into()
             }
             [key] if original.starts_with("missing field") => format!("the key '{key}' is missing"),
-            _ => original.clone(),
+            // Any text may be a secret, and the line is enough to find it.
+            _ => match original.rsplit_once(", expected ").filter(|_| original.starts_with("invalid type: string")) {
+                Some((_, expected)) => format!("invalid type: string, expected {expected}"),
+                None => original.clone(),
+            },
         };
         Self { file: file.into(), line: error.span().map(|span| line_of(text, span.start)), message }
     }

@@ -149,6 +149,7 @@ pub fn load(text: &str, context: &FileContext<'_>) -> Result<ScenarioFile, Scena
     let too_large =
         |invalid: InvalidValue| ScenarioError { file: context.name.into(), line: None, message: invalid.message };
     size::check_text(text).map_err(too_large)?;
+    secrets::remember_file(text);
     let unparsed = |error| ScenarioError::from_toml(context.name, text, &error);
     let root = DeTable::parse(text).map_err(unparsed)?;
     size::check_timeline(root.get_ref()).map_err(too_large)?;
@@ -363,6 +364,10 @@ impl Loader<'_> {
                 let dropped_value = properties.get(name).filter(|_| never.is_some());
                 let question = dropped_value.and_then(|value| whole.question_about_property(owner, name, value));
                 let question = question.or_else(|| whole.question_about_address(name, dropped_value?));
+                // A run and the replay of its copy must see the same value.
+                if let Some(value) = properties.get_mut(name) {
+                    *value = secrets::without_credentials(value);
+                }
                 if never.is_some() || (unused.is_some() && matches!(origin, Origin::Scenario(_))) {
                     properties.remove(name);
                 }

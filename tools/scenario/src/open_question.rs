@@ -83,7 +83,7 @@ impl OpenQuestion {
         Self {
             id: id.into(),
             value: String::new(),
-            cause: cause.into(),
+            cause: secrets::without_credentials(&cause.into()),
             remedy: remedy.into(),
             file: None,
             line: None,
@@ -95,7 +95,7 @@ impl OpenQuestion {
     /// Makes a waiver hold only while the input has this value.
     #[must_use]
     pub fn with_value(self, value: impl Into<String>) -> Self {
-        Self { value: value.into(), ..self }
+        Self { value: secrets::without_credentials(&value.into()), ..self }
     }
 
     /// Limits the question to these outcomes.
@@ -145,7 +145,7 @@ pub struct Waiver {
 impl Waiver {
     /// Returns whether the question has this id and this value.
     pub fn covers(&self, question: &OpenQuestion) -> bool {
-        self.id == question.id && self.value == question.value
+        self.id == question.id && secrets::without_credentials(&self.value) == question.value
     }
 
     pub(crate) fn check(&self) -> Result<(), InvalidValue> {

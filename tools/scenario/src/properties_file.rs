@@ -29,6 +29,9 @@ const OTHER_SYNTAX: &str = "this is not a line of a properties file: write each 
 pub fn parse(path: &str, text: &str) -> Result<Vec<PropertyLine>, ScenarioError> {
     let error = |line, message| ScenarioError { file: path.into(), line, message };
     let lines = file::parse_lines(text).map_err(|message| error(None, message))?;
+    for (_, name, value) in &lines {
+        secrets::remember_setting(name, value);
+    }
     if !lines.iter().any(|(_, name, _)| is_kafka_key(name)) {
         return match lines.iter().find(|(_, name, _)| name.contains('\0')) {
             Some((line, ..)) => Err(error(Some(*line), format!("this line {NOT_UTF_8}"))),

@@ -3,7 +3,7 @@
 //! A separate process prevents static state from carrying over to the next run. The second run gets a different working
 //! directory, environment and time zone, which exposes host state that leaks into the simulation.
 
-use super::interruption;
+use super::{downloaded, interruption};
 use crate::batch::repin;
 use collections::SortedMap;
 use runtime::{disk::Disk, time};
@@ -21,7 +21,7 @@ use sim::{
 use std::{
     collections::VecDeque,
     io::Write,
-    os::unix::process::ExitStatusExt,
+    os::unix::{fs::PermissionsExt, process::ExitStatusExt},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
@@ -80,8 +80,19 @@ fn compare_runs(first: RunOutcome, second: RunOutcome) -> (RunOutcome, Option<St
 /// Returns a job's scenario and the name of its variant. The scenario is generated, built in, or read from a file.
 ///
 /// # Errors
-/// Returns a message if the name or the variant is unknown, or the file is unreadable or invalid.
+/// Returns a message if the variant is unknown, or the same as [`load`].
 pub fn variant(job: &SimJob) -> Result<Variant, String> {
+    variant_with(job, load)
+}
+
+/// A function that loads a scenario by its name.
+pub type ScenarioLoader = fn(&str) -> Result<ScenarioFile, String>;
+
+/// Like [`variant`], with another way to load the scenario.
+///
+/// # Errors
+/// Returns a message if the variant is unknown, or that of `load`.
+pub fn variant_with(job: &SimJob, load: ScenarioLoader) -> Result<Variant, String> {
     if token::is_generated(&job.source) {
         return Ok(Variant { name: None, scenario: sim::search::generate(job.seed) });
     }
@@ -101,10 +112,10 @@ pub fn variant(job: &SimJob) -> Result<Variant, String> {
 /// Loads a built-in scenario by name, or a scenario file if `name` ends in `.toml`.
 ///
 /// # Errors
-/// Returns a message if the name is unknown, or the file is unreadable or invalid.
+/// Returns a message if the name is unknown, or the file is unreadable, invalid or not [trusted](downloaded).
 pub fn load(name: &str) -> Result<ScenarioFile, String> {
     if name.ends_with(".toml") {
-        return loading::load_file(name).map_err(|error| error.to_string());
+        return downloaded::load(name);
     }
     let (name, text) = token::builtin_scenario(name)?;
     loading::load_text(name, text).map_err(|error| error.to_string())
@@ -256,6 +267,11 @@ impl Drop for RunningJob {
     }
 }
 
+/// Creates a temporary directory for what passes between processes. That has the passwords of a scenario.
+pub(super) fn private_directory(prefix: &str) -> std::io::Result<tempfile::TempDir> {
+    tempfile::Builder::new().prefix(prefix).permissions(std::fs::Permissions::from_mode(0o700)).tempdir()
+}
+
 /// The temporary directory in which child processes write their reports.
 struct ReportDir {
     directory: tempfile::TempDir,
@@ -264,7 +280,7 @@ struct ReportDir {
 
 impl ReportDir {
     fn new() -> std::io::Result<Self> {
-        let directory = tempfile::TempDir::with_prefix("gregor-sim-")?;
+        let directory = private_directory("gregor-sim-")?;
         Ok(Self { disk: Disk::real(directory.path())?, directory })
     }
 }
@@ -508,6 +524,9 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
     }
     if let Some(path) = options.status_file {
         command.arg("--status-file").arg(path);
+    }
+    if downloaded::are_commands_allowed() {
+        command.arg(downloaded::ALLOW_OPTION);
     }
     if options.keep_trace {
         command.arg("--trace");

@@ -3,9 +3,10 @@
 //! A run directory has a run's summary, its event log as text and as an HTML report, and its scenario. The scenario
 //! has no matrix and needs no other file, so the directory replays wherever it is moved.
 
-use super::BatchError;
+use super::{BatchError, downloaded};
 use crate::{
     event_log::format_event_log,
+    references::without_secrets,
     report::{
         self,
         advice::AdviceItem,
@@ -17,6 +18,7 @@ use crate::{
 use collections::SortedSet;
 use runtime::{disk::Disk, task::block_on_real};
 use scenario::{Scenario, Variant};
+use secrets::Syntax;
 use sim::{
     built_in, loading,
     recording::{RecordedEvent, RecordingEntry, filter::RunFilter, names::HostNames},
@@ -153,6 +155,23 @@ pub fn is_run(path: &Path) -> bool {
     path.join(RUN).is_file()
 }
 
+/// Returns the path of a file in a run directory, unless it is a link, which may lead to any file of the user's.
+///
+/// # Errors
+/// It is a link.
+pub fn without_link(path: &Path) -> Result<&Path, String> {
+    let is_link = path.is_symlink();
+    if is_link {
+        Err(format!("{} is a symbolic link: replace it with a copy of its file", path.display()))
+    } else {
+        Ok(path)
+    }
+}
+
+pub(super) fn read_text(path: &Path) -> Result<String, String> {
+    runtime::text::read(without_link(path)?)
+}
+
 /// Reads the summary in a run directory.
 ///
 /// # Errors
@@ -161,19 +180,19 @@ pub fn read_summary(folder: &Path) -> Result<RunSummary, BatchError> {
     if !is_run(folder) {
         return Err(not_a_run(folder));
     }
-    let text = runtime::text::read(&folder.join(RUN)).map_err(BatchError::Usage)?;
+    let text = read_text(&folder.join(RUN)).map_err(BatchError::Usage)?;
     serde_json::from_str(&text).map_err(|error| unreadable(folder, RUN, &error))
 }
 
 /// Reads the scenario in a run directory.
 pub fn read_scenario(folder: &Path) -> Result<Scenario, BatchError> {
-    let text = runtime::text::read(&folder.join(SCENARIO)).map_err(BatchError::Usage)?;
+    let text = read_text(&folder.join(SCENARIO)).map_err(BatchError::Usage)?;
     Scenario::parse(&text).map_err(|error| BatchError::Usage(format!("{}: {error}", folder.join(SCENARIO).display())))
 }
 
 /// Reads the recorded events in a run directory.
 pub fn read_timeline(folder: &Path) -> Result<Vec<RecordingEntry>, BatchError> {
-    let timeline = runtime::text::read(&folder.join(TIMELINE)).map_err(BatchError::Usage)?;
+    let timeline = read_text(&folder.join(TIMELINE)).map_err(BatchError::Usage)?;
     let entries: serde_json::Result<Vec<RecordingEntry>> = timeline.lines().map(serde_json::from_str).collect();
     entries.map_err(|error| unreadable(folder, TIMELINE, &error))
 }
@@ -198,7 +217,7 @@ fn not_a_run(folder: &Path) -> BatchError {
 /// Returns the error for a file of a run directory that cannot be parsed. If another build has written the directory,
 /// it names that build. Every build's summary must therefore keep the two fields that this reads.
 fn unreadable(folder: &Path, file: &str, error: &serde_json::Error) -> BatchError {
-    let text = runtime::text::read(&folder.join(RUN)).unwrap_or_default();
+    let text = read_text(&folder.join(RUN)).unwrap_or_default();
     let summary: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
     let Some(build) = summary["code_version"].as_str().filter(|build| *build != built_in::code_version()) else {
         return BatchError::Usage(format!("{} is damaged: {error}", folder.join(file).display()));
@@ -219,11 +238,23 @@ fn unreadable(folder: &Path, file: &str, error: &serde_json::Error) -> BatchErro
 
 /// Returns whether the scenario in a run directory differs from the one that ran.
 pub fn is_edited(folder: &Path, summary: &RunSummary) -> bool {
-    !runtime::text::read(&folder.join(SCENARIO)).is_ok_and(|text| summary::digest(&text) == summary.scenario_digest)
+    !read_text(&folder.join(SCENARIO)).is_ok_and(|text| summary::digest(&text) == summary.scenario_digest)
+}
+
+/// Writes a text without its secrets, as [`write_exactly`] does. The extension of the file says how it escapes them.
+pub async fn write(path: &Path, text: &str) -> Result<(), BatchError> {
+    let syntax = match path.extension().and_then(|extension| extension.to_str()) {
+        // A report has its texts as JSON.
+        Some("html" | "json" | "jsonl" | "toml") => Syntax::Json,
+        _ => Syntax::Plain,
+    };
+    write_exactly(path, secrets::mask(text, syntax).as_bytes()).await
 }
 
 /// Writes a file atomically, and creates its directory. In [`RUNS`], it also writes a `.gitignore`.
-pub async fn write(path: &Path, bytes: &[u8]) -> Result<(), BatchError> {
+///
+/// This is for what a run reads again: a recording, a [stored](crate::references::stored) scenario, or a private file.
+pub async fn write_exactly(path: &Path, bytes: &[u8]) -> Result<(), BatchError> {
     let absolute = std::path::absolute(path)?;
     let (Some(folder), Some(name)) = (absolute.parent(), absolute.file_name()) else {
         return Err(BatchError::Usage(format!("{} is not a file path", path.display())));
@@ -232,7 +263,16 @@ pub async fn write(path: &Path, bytes: &[u8]) -> Result<(), BatchError> {
     if let Some(runs) = folder.ancestors().take(2).find(|ancestor| ancestor.ends_with(RUNS)) {
         hide_from_git(runs).await;
     }
-    disk.write_atomically(&name.to_string_lossy(), bytes).await.map_err(|error| unwritable(path, &error))
+    replace(&disk, folder, &name.to_string_lossy(), bytes).await.map_err(|error| unwritable(path, &error))
+}
+
+/// Replaces a file in the directory of a disk. A stranger's directory may have a link in the place of the temporary file.
+async fn replace(disk: &Disk, folder: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
+    let temporary = format!("{name}.tmp");
+    if folder.join(&temporary).is_symlink() {
+        disk.remove_file(&temporary)?;
+    }
+    disk.write_atomically(name, bytes).await
 }
 
 /// Makes git ignore a directory, unless the user has put a `.gitignore` there.
@@ -240,7 +280,7 @@ async fn hide_from_git(folder: &Path) {
     let disk = Disk::real_unchecked(folder);
     if !disk.exists(".gitignore") {
         // Parallel runs race for the file, and one success is enough.
-        disk.write_atomically(".gitignore", b"*\n").await.ok();
+        replace(&disk, folder, ".gitignore", b"*\n").await.ok();
     }
 }
 
@@ -265,41 +305,61 @@ pub fn with_run(mut scenario: Scenario, job: &SimJob) -> Scenario {
     Scenario { seeds: vec![job.seed], pins: job.mutant.iter().cloned().collect(), ..scenario }
 }
 
-/// Writes the directory of a recorded run. `source` says where its scenario came from.
-pub fn record(folder: &Path, source: &str, run: (&SimJob, &Variant), outcome: &RunOutcome) -> Result<(), BatchError> {
+/// Writes the directory of a run that this process has made, with all its commands.
+pub fn record(folder: &Path, run: (&SimJob, &Variant), outcome: &RunOutcome) -> Result<(), BatchError> {
+    let summary = write_run(folder, &portable_source(run.0), run, outcome)?;
+    write_summary(folder, &RunSummary { stamp: downloaded::stamp(folder), ..summary })
+}
+
+/// Writes the directory of a replay. That runs no command of a stranger's, so it does not vouch for any. `source` says
+/// where its scenario came from.
+pub fn record_replay(
+    folder: &Path,
+    source: &str,
+    run: (&SimJob, &Variant),
+    outcome: &RunOutcome,
+) -> Result<(), BatchError> {
+    write_summary(folder, &write_run(folder, source, run, outcome)?)
+}
+
+fn write_summary(folder: &Path, summary: &RunSummary) -> Result<(), BatchError> {
+    block_on_real(write(&folder.join(RUN), &serde_json::to_string_pretty(summary)?))
+}
+
+/// Writes all files of a run directory but its summary, which it returns.
+fn write_run(
+    folder: &Path,
+    source: &str,
+    run: (&SimJob, &Variant),
+    outcome: &RunOutcome,
+) -> Result<RunSummary, BatchError> {
     let (job, variant) = run;
-    let scenario = with_run(variant.scenario.clone(), job).to_toml();
+    let scenario = with_run(without_secrets(&variant.scenario), job).to_toml();
     let summary = RunSummary {
         token: portable(folder),
         source: source.to_owned(),
         scenario_digest: summary::digest(&scenario),
         ..RunSummary::of(job, variant, outcome)
     };
-    let mut timeline = Vec::new();
+    let mut timeline = String::new();
     // `show` prints no detail, but the last states of a transaction.
     let is_shown = |entry: &&RecordingEntry| match &entry.what {
         RecordedEvent::Observed { transactional_ids, .. } if !transactional_ids.is_empty() => true,
         other => !other.is_detail(),
     };
     for entry in outcome.recorded.iter().filter(is_shown) {
-        serde_json::to_writer(&mut timeline, entry)?;
-        timeline.push(b'\n');
+        timeline += &serde_json::to_string(entry)?;
+        timeline.push('\n');
     }
     let event_log = format_event_log(&outcome.recorded, &HostNames::of(&variant.scenario), &RunFilter::default());
     let state = format_failure_state(outcome.failure_state.as_deref(), outcome.subject.as_ref(), "");
-    let contents = [
-        scenario.into_bytes(),
-        timeline,
-        format!("{event_log}\n{}\n{state}", outcome.verdict()).into_bytes(),
-        report::html(&summary, &variant.scenario, outcome).into_bytes(),
-        serde_json::to_vec_pretty(&summary)?,
-    ];
     block_on_real(async {
-        for (name, bytes) in FILES.into_iter().zip(contents) {
-            write(&folder.join(name), &bytes).await?;
-        }
-        Ok(())
-    })
+        write_exactly(&folder.join(SCENARIO), scenario.as_bytes()).await?;
+        write(&folder.join(TIMELINE), &timeline).await?;
+        write(&folder.join(EVENT_LOG), &format!("{event_log}\n{}\n{state}", outcome.verdict())).await?;
+        write(&folder.join(REPORT), &report::html(&summary, &variant.scenario, outcome)).await
+    })?;
+    Ok(summary)
 }
 
 /// Adds what further runs have shown to the report in a run directory.
@@ -309,7 +369,7 @@ pub fn record(folder: &Path, source: &str, run: (&SimJob, &Variant), outcome: &R
 pub fn add_advice(folder: &Path, advice: &[AdviceItem]) -> Result<(), BatchError> {
     let path = folder.join(REPORT);
     let page = runtime::text::read(&path).map_err(BatchError::Usage)?;
-    block_on_real(write(&path, report::with_advice(&page, advice).as_bytes()))
+    block_on_real(write(&path, &report::with_advice(&page, advice)))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use super::{BatchError, advice, folder};
 use crate::{
     batch::driver::{self, ProcessOptions},
+    references::without_secrets,
     report::{advice::AdviceItem, text},
 };
 use history::outcomes::OutcomeName;
@@ -56,7 +57,8 @@ impl LaggingRun {
 /// Returns the crash that has made a run of a written timeline inconclusive.
 fn crash_in_question<'a>(scenario: &Scenario, outcome: &'a RunOutcome) -> Option<&'a LeaderCrash> {
     let is_open = outcome.questions.open.iter().any(|question| question.id == UNREPLICATED_RECORDS);
-    let is_plain = scenario.generated.is_none() && !outcome.has_mutant;
+    // A further run would start the service, which a replay must not do.
+    let is_plain = scenario.generated.is_none() && scenario.service().is_none() && !outcome.has_mutant;
     outcome.leader_crash.as_ref().filter(|_| is_open && is_plain && outcome.is_inconclusive())
 }
 
@@ -82,7 +84,7 @@ pub async fn run(
         path = folder::unused_path(parent, &name, |_| false);
     }
     let file = path.join(folder::SCENARIO);
-    folder::write(&file, changed.to_toml().as_bytes()).await?;
+    folder::write_exactly(&file, without_secrets(&changed).to_toml().as_bytes()).await?;
     let job = SimJob { source: file.to_string_lossy().into_owned(), seed: job.seed, mutant: None };
     let further = driver::rerun(&job, ProcessOptions { folder: Some(&path), ..ProcessOptions::default() }).await?;
 

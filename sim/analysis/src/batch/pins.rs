@@ -57,5 +57,5 @@ pub async fn save_seed(job: &SimJob, replaced: Option<u64>) -> Result<(), BatchE
         Some(old) => repin::with_seed_replaced(&text, old, job.seed),
         None => repin::with_seed(&text, job.seed),
     };
-    folder::write(path, changed.map_err(BatchError::Failed)?.as_bytes()).await
+    folder::write_exactly(path, changed.map_err(BatchError::Failed)?.as_bytes()).await
 }

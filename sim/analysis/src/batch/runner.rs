@@ -6,7 +6,6 @@ use collections::{SortedMap, SortedSet};
 use runtime::disk::Disk;
 use scenario::Scenario;
 use sim::{run::RunOutcome, search::token::SimJob};
-use tempfile::TempDir;
 
 /// Runs scenarios that exist only in memory.
 pub struct ScenarioRunner {
@@ -39,7 +38,7 @@ impl ScenarioRunner {
         inputs: &[RunInput],
         on_outcome: &mut dyn FnMut(JobProgress, usize, RunOutcome),
     ) -> Result<(), BatchError> {
-        let folder = TempDir::with_prefix("gregor-scenarios-")?;
+        let folder = driver::private_directory("gregor-scenarios-")?;
         let disk = Disk::real(folder.path())?;
         let mut jobs = Vec::new();
         for (index, input) in inputs.iter().enumerate() {

@@ -1,6 +1,7 @@
 //! Saves the scenario of a run as a file that a user keeps, and that passes once its failure is fixed.
 
-use super::{BatchError, folder, runner::ScenarioRunner};
+use super::{BatchError, downloaded, folder, runner::ScenarioRunner};
+use crate::references::{self, Omission};
 use collections::SortedSet;
 use scenario::{Generated, RunFailure, Scenario, TimelineStep, assertion::AssertionResult, fault::FaultKind};
 use sim::loading;
@@ -91,12 +92,17 @@ pub async fn requiring_its_faults(mut scenario: Scenario) -> Result<Scenario, Ba
 
 /// Makes a scenario name its properties files from a new file at `path`. Their paths start at the working directory of
 /// the run, which is taken to be the current one or else one above `source`. Returns also the files that are not found.
+///
+/// A stranger's run may name any file, so only those of the project count for it.
 pub fn naming_files(scenario: Scenario, source: &Path, path: &Path) -> (Scenario, Vec<String>) {
+    let is_untrusted = downloaded::is_untrusted(source);
     let source = loading::resolved(source);
     let mut missing = Vec::new();
     let named = scenario.naming_files(&mut |file| {
         let roots = [Path::new("")].into_iter().chain(source.ancestors());
-        let Some(found) = roots.map(|root| root.join(file)).find(|found| found.exists()) else {
+        let Some(found) =
+            roots.map(|root| root.join(file)).find(|found| found.exists() && (!is_untrusted || is_in_project(found)))
+        else {
             missing.push(file.to_owned());
             return None;
         };
@@ -108,6 +114,13 @@ pub fn naming_files(scenario: Scenario, source: &Path, path: &Path) -> (Scenario
         })
     });
     (named, missing)
+}
+
+/// Returns whether a file is below the working directory, or elsewhere in its Git work tree.
+fn is_in_project(file: &Path) -> bool {
+    let here = loading::resolved(Path::new(""));
+    let project = here.ancestors().find(|directory| directory.join(".git").exists()).unwrap_or(&here);
+    Path::new(".").join(file).canonicalize().is_ok_and(|file| file.starts_with(project))
 }
 
 /// The properties files that do not match the copies in the scenario of a run, by their paths in the run.
@@ -142,14 +155,19 @@ pub fn compare_files(scenario: &Scenario, source: &Path) -> Result<FileChanges, 
     Ok(changes)
 }
 
-/// Writes the scenario of a run that was loaded from `source` to `path`, after the lines of `heading`. Returns it as it
-/// loads from there, with what its properties files now say.
+/// Writes the scenario of a run that was loaded from `source` to `path`, without its credentials, and with a comment
+/// before it. Returns it as it loads from there, with those credentials and with what its properties files now say.
 ///
 /// # Errors
 /// The file cannot be written, or a properties file is no longer valid.
-pub async fn save(scenario: &Scenario, source: &Path, path: &Path, heading: &str) -> Result<Scenario, BatchError> {
+pub async fn save(scenario: &Scenario, source: &Path, path: &Path, comment: &str) -> Result<Scenario, BatchError> {
+    // The comment quotes the run directory, whose line breaks would add keys to the scenario.
+    let comment = secrets::mask(&comment.replace(char::is_control, " "), secrets::Syntax::Plain);
+    let heading = if comment.is_empty() { comment } else { format!("# {comment}\n") };
     let (named, _) = naming_files(scenario.clone(), source, path);
-    folder::write(path, format!("{heading}{}", named.to_toml()).as_bytes()).await?;
-    let loaded = loading::load_file(&path.to_string_lossy()).and_then(|file| file.into_single());
+    let stored = references::stored(&named, Omission::Credentials);
+    folder::write_exactly(path, format!("{heading}{}", stored.to_toml()).as_bytes()).await?;
+
+    let loaded = loading::load_text(&path.to_string_lossy(), &named.to_toml()).and_then(|file| file.into_single());
     loaded.map_err(|error| BatchError::Usage(format!("{} does not load: {error}", path.display())))
 }

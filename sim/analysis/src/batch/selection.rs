@@ -120,10 +120,12 @@ fn builtin(prefix: &str) -> Vec<String> {
         .collect()
 }
 
-/// Adds the paths of the `.toml` files below `parent`, in the order of their names. It follows links.
-fn find_toml_files(parent: &Path, found: &mut Vec<String>) -> Result<(), BatchError> {
+/// Adds the paths of the `.toml` files below `parent`, in the order of their names. It follows links. After a
+/// directory that cannot be read, it goes on, and then returns that error.
+pub(super) fn find_toml_files(parent: &Path, found: &mut Vec<String>) -> Result<(), BatchError> {
     let entries = Disk::real_unchecked(parent).list("");
     let entries = entries.map_err(|error| BatchError::Usage(format!("cannot read {}: {error}", parent.display())))?;
+    let mut result = Ok(());
     for entry in entries.into_iter().filter(|entry| !entry.name.starts_with('.')) {
         let path = parent.join(&entry.name);
         let leads_back =
@@ -132,10 +134,10 @@ fn find_toml_files(parent: &Path, found: &mut Vec<String>) -> Result<(), BatchEr
         if !path.is_dir() && entry.name.ends_with(".toml") {
             found.push(path.strip_prefix(".").unwrap_or(&path).to_string_lossy().into_owned());
         } else if path.is_dir() && !is_skipped() {
-            find_toml_files(&path, found)?;
+            result = result.and(find_toml_files(&path, found));
         }
     }
-    Ok(())
+    result
 }
 
 /// Returns whether a file is meant as a scenario. One that cannot be parsed counts, so that its error is reported.

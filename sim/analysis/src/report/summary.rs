@@ -38,6 +38,9 @@ pub struct RunSummary {
     pub compiler: String,
     /// The [`digest`] of the copy of the scenario in the run's directory.
     pub scenario_digest: String,
+    /// What shows that the directory was written by a run on this machine, and has not been downloaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<String>,
     /// The trace hash over all events.
     pub hash: String,
     /// The result in one sentence.
@@ -99,6 +102,7 @@ impl RunSummary {
             target: platform.target.into(),
             compiler: platform.compiler.into(),
             scenario_digest: String::new(),
+            stamp: None,
             hash: outcome.hash.clone(),
             verdict: outcome.verdict(),
             checked: outcome.checked_sentence(),

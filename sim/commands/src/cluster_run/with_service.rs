@@ -2,8 +2,9 @@
 //! nothing is recorded for a replay.
 
 use super::{event_printer, local_clients::LocalClients, phases};
+use analysis::references::without_secrets;
 use cli::output::{CliError, OutputFormat};
-use service_testing::{Harness, Host, jobs, without_secrets};
+use service_testing::{Harness, Host, jobs};
 use sim::{
     external::ServiceProgress,
     run::{RunOutcome, ServiceHarness},

@@ -23,6 +23,7 @@ use analysis::{
 use cli::output::{self, CliError, OutputFormat};
 use collections::SortedMap;
 use runtime::{task::block_on_real, time};
+use secrets::Syntax;
 use service_testing::jobs;
 use sim::{
     run::{FailureKind, RunOutcome},
@@ -116,8 +117,8 @@ pub struct ResultFiles {
 impl ResultFiles {
     /// Writes the results.
     pub fn write(self, report: &BatchReport<'_>) -> Result<(), CliError> {
-        self.junit.map(|file| file.write(&junit::xml(report))).transpose()?;
-        self.summary.map(|file| file.write(&report.markdown())).transpose().map(drop)
+        self.junit.map(|file| file.write(&junit::xml(report), Syntax::Markup)).transpose()?;
+        self.summary.map(|file| file.write(&report.markdown(), Syntax::Markdown)).transpose().map(drop)
     }
 }
 

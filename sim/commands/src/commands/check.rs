@@ -214,7 +214,7 @@ impl CheckArgs {
         let terminal = Terminal { format: self.output };
         let input = self.read(&terminal)?;
         if let Some(path) = &self.export {
-            block_on_real(folder::write(path, input.to_json().as_bytes())).map_err(cli_error)?;
+            block_on_real(folder::write(path, &input.to_json())).map_err(cli_error)?;
             terminal.print(&format!("wrote {}\n", path.display()));
             return Ok(ExitCode::SUCCESS);
         }

@@ -41,7 +41,7 @@ pub fn print_json(
     match at {
         Some(at) => output::print_json(&SelectedState::at(entries, at, filter).map_err(CliError::usage)?.json()),
         None => {
-            print!("{}", String::from_utf8_lossy(&run_history::json_lines(entries, names, filter)));
+            cli::terminal::write_json(&String::from_utf8_lossy(&run_history::json_lines(entries, names, filter)));
             Ok(())
         }
     }

@@ -4,6 +4,7 @@ use super::cli_error;
 use analysis::batch::folder::unwritable;
 use cli::output::CliError;
 use runtime::disk::Disk;
+use secrets::Syntax;
 use std::{
     fs::{File, OpenOptions},
     io::Write,
@@ -41,8 +42,9 @@ impl OutputFile {
         Ok(Self { path: path.to_owned(), file: file.map_err(|error| cli_error(unwritable(path, &error)))? })
     }
 
-    /// Writes the text.
-    pub fn write(mut self, text: &str) -> Result<(), CliError> {
+    /// Writes a document without its secrets.
+    pub fn write(mut self, document: &str, syntax: Syntax) -> Result<(), CliError> {
+        let text = secrets::mask(document, syntax);
         self.file.write_all(text.as_bytes()).map_err(|error| cli_error(unwritable(&self.path, &error)))
     }
 }

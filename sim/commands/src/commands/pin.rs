@@ -82,7 +82,6 @@ impl PinArgs {
         }
         let run = self.run.locate()?;
         let has_changed_files = run.check_files()?;
-        run.announce_commands();
         let mut jobs = vec![SimJob { mutant: None, ..run.job.clone() }, run.job.clone()];
         jobs.dedup();
         let mut ran = runner::execute("pin", JobPlan::new(jobs, parallel(None)))?;
@@ -108,7 +107,7 @@ impl PinArgs {
             scenario = saving::allowing_a_fix(scenario);
         }
         let scenario = block_on_real(saving::requiring_its_faults(scenario)).map_err(cli_error)?;
-        let saved = block_on_real(run.save(&scenario, &path, &format!("# Pinned from {}.\n", run.describe())))?;
+        let saved = block_on_real(run.save(&scenario, &path, &format!("Pinned from {}.", run.describe())))?;
         println!("saved {}", path.display());
         if has_changed_files {
             let runner = ScenarioRunner { parallel: 1, mutant: None };

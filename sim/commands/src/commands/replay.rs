@@ -4,13 +4,20 @@ use super::{
     EXIT_NOT_DETERMINISTIC, cli_error,
     filter::{FilterArgs, check_names, print_json, seconds},
     results, seed_number,
+    trust::TrustArgs,
 };
 use crate::progress::Progress;
 use analysis::{
-    batch::{driver, folder, saving, selection::ScenarioSelection},
+    batch::{
+        downloaded,
+        driver::{self, ScenarioLoader},
+        folder, saving,
+        selection::ScenarioSelection,
+    },
     check_command,
     event_log::format_event_log,
     failure,
+    references::{self, Omission},
     report::{advice::AdviceItem, summary::RunSummary},
     state::SelectedState,
     trace::{self, TraceLine},
@@ -52,6 +59,8 @@ pub struct RunLocator {
     /// List the keys of properties files that have no effect on a run, and why
     #[arg(long, short)]
     verbose: bool,
+    #[command(flatten)]
+    trust: TrustArgs,
 }
 
 /// The run that a [`RunLocator`] names.
@@ -77,14 +86,20 @@ pub struct LocatedRun {
 }
 
 impl RunLocator {
-    /// Loads the run. Warns on standard error if a repetition may differ from it.
+    /// Loads the run, to repeat it with its commands. Warns on standard error if a repetition may differ from it.
     pub fn locate(&self) -> Result<LocatedRun, CliError> {
+        self.locate_with(downloaded::load)
+    }
+
+    /// `load` loads the scenario of a run directory.
+    fn locate_with(&self, load: ScenarioLoader) -> Result<LocatedRun, CliError> {
+        self.trust.apply();
         let path = Path::new(&self.run);
         let is_scenario = self.run.ends_with(".toml") || token::builtin_scenario(&self.run).is_ok();
         if is_scenario && !folder::is_run(path) {
-            return LocatedRun::of(self.job_of_scenario()?);
+            return LocatedRun::of(self.job_of_scenario()?, driver::load);
         }
-        let run = if path.is_dir() { from_directory(path)? } else { from_token(&self.run)? };
+        let run = if path.is_dir() { from_directory(path, load)? } else { from_token(&self.run)? };
         if self.seed.is_some() || self.variant.is_some() {
             let message = format!("{} has its own seed and variant: remove --seed and --variant", self.run);
             return Err(CliError::usage(message));
@@ -117,9 +132,9 @@ impl RunLocator {
 }
 
 impl LocatedRun {
-    fn of(job: SimJob) -> Result<Self, CliError> {
+    fn of(job: SimJob, load: ScenarioLoader) -> Result<Self, CliError> {
         job.mutant.as_deref().map(mutants::resolve).transpose().map_err(CliError::usage)?;
-        let variant = driver::variant(&job).map_err(CliError::usage)?;
+        let variant = driver::variant_with(&job, load).map_err(CliError::usage)?;
         let source = folder::portable_source(&job);
         Ok(Self {
             source,
@@ -156,18 +171,15 @@ impl LocatedRun {
         Ok(!files.changed.is_empty())
     }
 
-    /// Names on standard error each command that a run directory's scenario is about to execute.
-    pub fn announce_commands(&self) {
-        let commands = self.variant.scenario.assertions.iter().filter(|assertion| !assertion.command.is_empty());
-        for assertion in commands.filter(|_| self.recorded_hash.is_some()) {
-            eprintln!("note: this executes the run's {assertion}");
-        }
-    }
-
     /// Writes a scenario that derives from the run's to `path`, so that it follows the same properties files. Returns
-    /// it as it loads from there.
-    pub async fn save(&self, scenario: &Scenario, path: &Path, heading: &str) -> Result<Scenario, CliError> {
-        saving::save(scenario, self.scenario_path(), path, heading).await.map_err(cli_error)
+    /// it as it loads from there. Names on standard error the variables that it needs in place of its passwords.
+    pub async fn save(&self, scenario: &Scenario, path: &Path, comment: &str) -> Result<Scenario, CliError> {
+        let saved = saving::save(scenario, self.scenario_path(), path, comment).await.map_err(cli_error)?;
+        let missing = references::missing_variables(scenario, Omission::Credentials);
+        if !missing.is_empty() {
+            eprintln!("note: {} has no passwords: to run it, export {}", path.display(), missing.join(", "));
+        }
+        Ok(saved)
     }
 
     /// Warns on standard error if a repetition differs from the recorded run, although it has the same code and scenario.
@@ -242,13 +254,13 @@ fn warn_of_other_build(code_version: &str, commit: &str) -> bool {
 }
 
 /// Returns the run in a directory.
-fn from_directory(path: &Path) -> Result<LocatedRun, CliError> {
+fn from_directory(path: &Path, load: ScenarioLoader) -> Result<LocatedRun, CliError> {
     let summary = folder::read_summary(path).map_err(cli_error)?;
     // The warning comes first, because it also explains a scenario that this build cannot load.
     let is_other_build = warn_of_other_build(&summary.code_version, &summary.commit);
     let file = path.join(folder::SCENARIO);
     let source = folder::relative(&file).to_string_lossy().into_owned();
-    let mut run = LocatedRun::of(SimJob { source, seed: summary.seed, mutant: summary.mutant.clone() })?;
+    let mut run = LocatedRun::of(SimJob { source, seed: summary.seed, mutant: summary.mutant.clone() }, load)?;
     run.is_edited = folder::is_edited(path, &summary);
     run.has_changed = run.is_edited || is_other_build;
     if run.is_edited {
@@ -273,7 +285,7 @@ fn from_token(text: &str) -> Result<LocatedRun, CliError> {
         CliError::usage(format!("'{text}' is not a run: write a run directory, a scenario, or a token like {example}"))
     })?;
     token.job.source = folder::relative(Path::new(&token.job.source)).to_string_lossy().into_owned();
-    let run = LocatedRun::of(token.job)?;
+    let run = LocatedRun::of(token.job, driver::load)?;
     Ok(LocatedRun { has_changed: warn_of_other_build(&token.code_version, ""), ..run })
 }
 
@@ -308,7 +320,7 @@ pub struct ReplayArgs {
 impl ReplayArgs {
     /// Repeats the run in this process, prints its event log and its result, and exits.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let run = self.run.locate()?;
+        let run = self.run.locate_with(downloaded::read)?;
         if let Some(file) = self.out.as_deref().and_then(folder::file_at_risk) {
             return Err(CliError::usage(format!("--out would overwrite {}: write another directory", file.display())));
         }
@@ -388,7 +400,7 @@ impl ReplayArgs {
         }
         if let Some(path) = &self.out {
             recording.iter().try_for_each(|recording| jobs::write_recording(path, recording)).map_err(cli_error)?;
-            folder::record(path, &run.source, (&run.job, &run.variant), &outcome).map_err(cli_error)?;
+            folder::record_replay(path, &run.source, (&run.job, &run.variant), &outcome).map_err(cli_error)?;
             folder::add_advice(path, further.as_slice()).map_err(cli_error)?;
             println!("report: {}", path.join(folder::REPORT).display());
         }

@@ -4,6 +4,7 @@ use super::{
     batch::{BatchArgs, BatchSpec},
     batch_report::BatchCommand,
     cli_error, results, seed_count,
+    trust::TrustArgs,
 };
 use analysis::batch::selection::{ScenarioSelection, SelectedScenario};
 use cli::output::CliError;
@@ -42,11 +43,14 @@ pub struct SimRunArgs {
     verbose: bool,
     #[command(flatten)]
     batch: BatchArgs,
+    #[command(flatten)]
+    trust: TrustArgs,
 }
 
 impl SimRunArgs {
     /// Runs the selected scenarios, and returns the exit code.
     pub fn run(self) -> Result<ExitCode, CliError> {
+        self.trust.apply();
         let selection = ScenarioSelection::load(&self.names, false).map_err(cli_error)?;
         eprint!("{}", results::notes(&selection.notes(self.verbose)));
 

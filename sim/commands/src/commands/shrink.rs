@@ -68,7 +68,6 @@ impl ShrinkArgs {
             return Err(CliError::usage(format!("{} exists: give --out-file another file", self.out_file.display())));
         }
         let has_changed_files = run.check_files()?;
-        run.announce_commands();
         let deadline = time::now() + self.time_limit.0;
         if scenario.service().is_some() {
             let known = run.recorded_failure.clone().filter(|failure| failure.kind == FailureKind::Service);

@@ -4,6 +4,7 @@ use super::{
     batch::{BatchArgs, BatchSpec},
     batch_report::BatchCommand,
     cli_error, results, seed_count, seed_number,
+    trust::TrustArgs,
 };
 use analysis::batch::selection::{ScenarioSelection, SelectedScenario};
 use cli::output::CliError;
@@ -43,11 +44,14 @@ pub struct SweepArgs {
     verbose: bool,
     #[command(flatten)]
     batch: BatchArgs,
+    #[command(flatten)]
+    trust: TrustArgs,
 }
 
 impl SweepArgs {
     /// Runs the sweep, and returns its exit code.
     pub fn run(self) -> Result<ExitCode, CliError> {
+        self.trust.apply();
         let selection = self.load_scenarios()?;
         let sources: Vec<String> = selection.scenarios.iter().map(|selected| selected.source.clone()).collect();
         let count = self.seeds.or(self.time_limit.is_none().then_some(DEFAULT_SEEDS));

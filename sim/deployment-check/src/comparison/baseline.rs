@@ -177,7 +177,7 @@ mod tests {
     fn generated_input_is_found_by_its_name_and_in_its_directory() {
         let directory = TempDir::new().unwrap();
         let file = directory.path().join("rendered.yaml");
-        block_on_real(folder::write(&file, STRIMZI.as_bytes())).unwrap();
+        block_on_real(folder::write(&file, STRIMZI)).unwrap();
 
         for path in [file.as_path(), directory.path()] {
             let paths = vec![(path.display().to_string(), FileRole::Named)];
@@ -208,7 +208,7 @@ mod tests {
         let directory = TempDir::new().unwrap();
         let write = |name: &str, text: &str| {
             let file = directory.path().join(name);
-            block_on_real(folder::write(&file, text.as_bytes())).unwrap();
+            block_on_real(folder::write(&file, &text)).unwrap();
             file.display().to_string()
         };
         let read = |path: &str| {

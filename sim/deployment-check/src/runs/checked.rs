@@ -1,10 +1,13 @@
 //! A failure that has run: what it has cost, which promises it has broken, and which changes may help.
 
 use crate::standard::{self, StandardFailure};
-use analysis::batch::{
-    self, BatchError,
-    advice::{self, AdviceCase},
-    driver, folder,
+use analysis::{
+    batch::{
+        self, BatchError,
+        advice::{self, AdviceCase},
+        driver, folder,
+    },
+    references::without_secrets,
 };
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
@@ -153,8 +156,8 @@ impl CheckedFailure {
     /// Writes that file, if a run has failed.
     pub(super) fn keep_failed_scenario(&self) -> Result<(), BatchError> {
         let (Ok(scenario), Some((seed, _))) = (&self.failure.scenario, self.failed_run()) else { return Ok(()) };
-        let text = Scenario { seeds: vec![*seed], ..scenario.clone() }.to_toml();
-        block_on_real(folder::write(&self.failed_path(), text.as_bytes()))
+        let text = Scenario { seeds: vec![*seed], ..without_secrets(scenario) }.to_toml();
+        block_on_real(folder::write_exactly(&self.failed_path(), text.as_bytes()))
     }
 
     /// Returns the findings on an outcome, from the run in which it is worst.

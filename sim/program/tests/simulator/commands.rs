@@ -31,6 +31,10 @@ impl Project {
         project
     }
 
+    pub fn path(&self, name: &str) -> std::path::PathBuf {
+        self.0.path().join(name)
+    }
+
     pub fn write(&self, name: &str, text: &str) {
         let path = self.0.path().join(name);
         fs::create_dir_all(path.parent().expect("the path has a parent")).expect("the directory is created");
@@ -504,6 +508,12 @@ fn service_that_commits_first_loses_records_and_replays_without_its_processes() 
     let (output, _) = project.sim("replay gregor-runs/pipeline-1", 1);
     assert!(output.contains(cause) && output.contains("the same as the recorded run"), "{output}");
     assert_eq!(project.read("directory"), "");
+}
+
+#[test]
+fn search_refuses_acceptance_of_every_finding_of_a_kind() {
+    let (_, errors) = Project::new().sim("service --input-topic a --output-topic b --accept lost known -- true", 2);
+    assert!(errors.contains("would also accept each later mistake"), "{errors}");
 }
 
 #[test]

@@ -9,11 +9,13 @@ mod check;
 mod commands;
 mod cures;
 mod delegation;
+mod downloaded;
 mod hashes;
 mod real_clusters;
 mod samples;
 mod scenarios;
 mod search;
+mod secrets;
 mod trace;
 
 /// Returns the path of `gregor-sim`. The shell of `.cargo/rustc` drops Cargo's variable, whose name has a hyphen.

@@ -6,8 +6,8 @@ use crate::{
     database::Conversation,
     gateway::{DatabaseMessage, HostEvent, TOOLS},
     made_ids::MadeIds,
-    secrets::database_variable,
 };
+use analysis::references::database_variable;
 use bytes::BytesMut;
 use runtime::{
     net::{Listener, ReadHalf, Stream, WriteHalf},

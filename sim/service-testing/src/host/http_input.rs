@@ -137,6 +137,6 @@ fn send(sockets: &Sockets, address: &str, request: &HttpRequest) -> Result<HttpO
     let detail = String::from_utf8_lossy(location.map_or(&body, |location| location.as_bytes()));
     Ok(HttpOutcome::Response {
         status: response.status().as_u16(),
-        detail: sockets.masks.hide_in_log(&detail).chars().take(DETAIL_CHARS_MAX).collect(),
+        detail: secrets::mask_program_log(&detail).chars().take(DETAIL_CHARS_MAX).collect(),
     })
 }

@@ -3,10 +3,7 @@
 //! An instance is a process with all that it starts, as a container is. When its first process ends, so do the others.
 
 use super::{CUT, LOOPBACK, START_MARK, output::OutputTail, run_number::RunNumber, tls};
-use crate::{
-    gateway::{Exit, HostEvent, ProcessSignal, TOOLS, ToolResult},
-    secrets::Masks,
-};
+use crate::gateway::{Exit, HostEvent, ProcessSignal, TOOLS, ToolResult};
 use collections::SortedMap;
 use runtime::{
     sync::{Lock, LockRank, mpsc},
@@ -44,7 +41,6 @@ pub struct Processes {
     has_tls: bool,
     settings: Vec<InstanceSetting>,
     /// They apply to all output, because a process may print its configuration.
-    pub masks: Arc<Masks>,
     /// The input of a service that reads no topic.
     input: Option<PathBuf>,
     /// What the tools and each instance have printed.
@@ -73,7 +69,6 @@ impl Processes {
         service: &ServiceWorkload,
         (ports, registry_url): (&[Vec<u16>], String),
         (input, authority): (Option<String>, Option<&str>),
-        masks: Arc<Masks>,
         events: mpsc::UnboundedSender<HostEvent>,
     ) -> io::Result<Self> {
         let watchdog = Watchdog::start(&["sim", "watchdog"], None)?;
@@ -92,7 +87,6 @@ impl Processes {
             run: RunNumber::take()?,
             has_tls: authority.is_some(),
             settings: Vec::new(),
-            masks,
             input: input.map(|lines| fs::write(&path, lines).map(|()| path)).transpose()?,
             output: ports.iter().map(|_| OutputTail::new(OUTPUT_BYTES_MAX)).collect(),
             events,
@@ -137,7 +131,7 @@ impl Processes {
             }
             _ => "check the file, or put its interpreter first",
         };
-        let program = self.masks.hide_in_log(&words[0]);
+        let program = secrets::mask_program_log(&words[0]);
         self.report(HostEvent::Failed(format!("cannot run '{program}': {error}; {advice}")));
     }
 
@@ -262,7 +256,7 @@ impl Processes {
             self.command(words, TOOLS)?.stdin(input.reopen()?).stdout(stdout.pipe()?).stderr(stderr.pipe()?).spawn()?;
         self.state.lock().watchdog.toggle(Pid::from_child(&child));
         let this = self.clone();
-        let name = self.masks.hide_in_log(&words.join(" "));
+        let name = secrets::mask_program_log(&words.join(" "));
         task::spawn_detached_thread("tool-exit", move || {
             let exit = await_exit(&child);
             for tail in [&stdout, &stderr] {
@@ -274,8 +268,8 @@ impl Processes {
                 }
                 false => HostEvent::Ran(ToolResult {
                     exit,
-                    stdout: this.masks.hide_in_output(&stdout.text()),
-                    stderr: this.masks.hide_in_log(&stderr.text()),
+                    stdout: secrets::mask_program_data(&stdout.text()),
+                    stderr: secrets::mask_program_log(&stderr.text()),
                 }),
             });
         })
@@ -297,7 +291,7 @@ impl Processes {
         self.output[TOOLS + 1..]
             .iter()
             .inspect(|tail| tail.await_end())
-            .map(|tail| self.masks.hide_in_log(&text(tail)))
+            .map(|tail| secrets::mask_program_log(&text(tail)))
             .collect()
     }
 }

@@ -108,7 +108,7 @@ async fn serve_calls(
                 }
                 request.remove_private_headers();
                 for text in request.headers.iter_mut().map(|(_, value)| value).chain([&mut request.path]) {
-                    *text = sockets.masks.hide_in_output(text);
+                    *text = secrets::mask_program_data(text);
                 }
                 sockets.report(HostEvent::WebhookCall { connection, instance, request });
                 stream.send(&responses.recv().await?, &[]).await.ok()?;

@@ -43,7 +43,7 @@ impl Search<'_> {
     /// Runs the service for the first time, and shows how it gets on. Returns `None` if it fails.
     pub(super) async fn measure(&self, mut scenario: Scenario) -> Result<Option<Baseline>, BatchError> {
         // The search does not depend on the file.
-        if folder::write(&self.first_log, b"").await.is_ok() {
+        if folder::write(&self.first_log, "").await.is_ok() {
             let path = self.first_log.display();
             self.notify(SearchEvent::Note(&format!("Running it without faults. What it prints is in {path}")));
         }

@@ -66,7 +66,7 @@ impl ConsoleArgs {
             let signals = TerminationSignals::install()?;
             let (_trigger, stop) = shutdown();
             let options = ConsoleOptions { is_read_only: self.read_only, ..options(target, registry) };
-            println!("console  {}", console::serve(listener, options, stop));
+            println_credential!("console  {}", console::serve(listener, options, stop));
             eprintln!("press Ctrl-C to stop");
             signals.received().await;
             Ok(ExitCode::SUCCESS)

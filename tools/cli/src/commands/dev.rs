@@ -49,8 +49,8 @@ pub fn run(flags: SecurityFlags) -> Result<ExitCode, CliError> {
         .await?;
         let console =
             super::console::serve_development("localhost:9092", security.client_file(), &registry, stop).await?;
-        println!("  console  {console}");
-        println!("  schemas  {}={registry}", registry::URL_VARIABLE);
+        println_credential!("  console  {console}");
+        println_credential!("  schemas  {}={registry}", registry::URL_VARIABLE);
         println!("  data     ./{folder}   stop  Ctrl-C");
         print!("{}", security.instructions());
         node_process::serve(&node, NodeSignals::install()?, async { Ok(()) }, |_| {

@@ -152,7 +152,7 @@ impl Command {
             Self::Diff { subject, from_version, to_version } => {
                 let changes = VersionDiff::fetch(registry, &subject, from_version, to_version)?;
                 if format == OutputFormat::Json {
-                    return output::print_json(&changes);
+                    return output::print_json_exactly(&changes);
                 }
                 DataOutput::print(&changes.diff)
             }
@@ -266,7 +266,7 @@ fn show(shown: &SubjectVersion, format: OutputFormat) -> Result<(), CliError> {
     }
 
     let has_subject = !shown.subject.is_empty();
-    output::print_json(&json!({
+    output::print_json_exactly(&json!({
         "subject": has_subject.then_some(&shown.subject),
         "version": has_subject.then_some(shown.version),
         "id": shown.id,

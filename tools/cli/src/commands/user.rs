@@ -122,7 +122,7 @@ impl UserArgs {
         let generated = report.1["password"].as_str().map(str::to_owned);
         output::print_changes(format, [Ok(report)])?;
         if let Some(password) = generated.filter(|_| format == OutputFormat::Table) {
-            println!("password: {password}");
+            println_credential!("password: {password}");
         }
         Ok(ExitCode::SUCCESS)
     }

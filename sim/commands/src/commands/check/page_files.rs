@@ -3,6 +3,7 @@
 use crate::commands::{output_file::OutputFile, results::quoted};
 use cli::output::CliError;
 use deployment_check::{Page, may_describe_deployment};
+use secrets::Syntax;
 use std::path::{Path, PathBuf};
 
 // Not a doc comment, which clap would show as the description of the command.
@@ -49,10 +50,10 @@ impl PageFiles {
         page.add_command(&heading, public_command(arguments.collect()));
 
         if let Some(file) = self.markdown {
-            file.write(&page.markdown())?;
+            file.write(&page.markdown(), Syntax::Markdown)?;
         }
         if let Some(file) = self.html {
-            file.write(&page.html())?;
+            file.write(&page.html(), Syntax::Markup)?;
         }
         Ok(())
     }

@@ -232,7 +232,7 @@ fn inlined(schema: Option<SchemaFile>) -> Result<Option<SchemaFile>, CliError> {
 
 /// Returns the command and its promise. The title is in every log and report, so it has no passwords.
 fn title_of(scenario: &Scenario) -> String {
-    let hidden = service_testing::without_secrets(scenario);
+    let hidden = analysis::references::without_secrets(scenario);
     let service = hidden.service().expect("the scenario has a service");
     let command: Vec<String> = service.command.iter().map(|word| results::quoted(word)).collect();
     format!("{} delivers {}", command.join(" "), service.delivers.name().replace('-', " "))

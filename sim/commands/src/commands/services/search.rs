@@ -4,7 +4,7 @@
 
 use super::{arguments::ServiceArgs, search_report};
 use crate::{
-    commands::{batch::BatchArgs, check::waiver, cli_error, results, seed_count, seed_number},
+    commands::{batch::BatchArgs, check::waiver, cli_error, results, seed_count, seed_number, trust::TrustArgs},
     progress::Progress,
 };
 use analysis::batch::selection::ScenarioSelection;
@@ -61,6 +61,8 @@ pub struct ServiceSearchArgs {
     /// With a scenario, list the keys of properties files that have no effect on a run, and why
     #[arg(long, short, help_heading = SEARCH, conflicts_with = "command")]
     verbose: bool,
+    #[command(flatten)]
+    trust: TrustArgs,
     #[command(flatten, next_help_heading = "Results")]
     batch: BatchArgs,
 }
@@ -77,7 +79,7 @@ struct SearchFlags {
     /// Inject only these faults, named as in the column FAULTS. Such a search can fail, but cannot pass
     #[arg(long, help_heading = SEARCH, value_name = "NAME,..", value_delimiter = ',')]
     only: Vec<String>,
-    /// Accept a finding that you know, as the search has printed it; the result names it (repeatable)
+    /// Accept a finding that you know, with the value that the search has printed; the result names it (repeatable)
     #[arg(long, help_heading = SEARCH, num_args = 2, value_names = ["ID[=VALUE]", "REASON"])]
     #[serde(serialize_with = "as_waivers")]
     accept: Vec<String>,
@@ -113,6 +115,7 @@ fn outage(text: &str) -> Result<TimeSpan, String> {
 impl ServiceSearchArgs {
     /// Runs the search, and returns its exit code.
     pub fn run(self) -> Result<ExitCode, CliError> {
+        self.trust.apply();
         let (name, scenario) = match (&self.file, &self.service) {
             (None, Some(service)) if !service.command.is_empty() => (service.name(), service.scenario()?),
             (Some(file), None) if self.further_words.is_empty() => self.load(file)?,
@@ -171,6 +174,13 @@ impl ServiceSearchArgs {
     fn search(&self, name: &str, scenario: Scenario) -> Result<u8, CliError> {
         let batch = &self.batch;
         let options = self.flags.options();
+        if let Some(waiver) = options.accept.iter().find(|waiver| waiver.value.is_empty()) {
+            return Err(CliError::usage(format!(
+                "--accept {} would also accept each later mistake: search without it, and write the ID=VALUE that the \
+                 search prints",
+                waiver.id
+            )));
+        }
         let resources = self.resources(&scenario)?;
         let limits =
             SearchLimits { from: self.first_seed, seeds: self.seeds, time: self.time_limit.map(|limit| limit.0) };

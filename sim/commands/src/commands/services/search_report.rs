@@ -5,7 +5,10 @@ use crate::commands::{
     batch_report::{BatchCommand, BatchReport},
     results::{self, counted},
 };
-use analysis::batch::{folder, selection::SelectedScenario};
+use analysis::{
+    batch::{folder, selection::SelectedScenario},
+    references::{self, Omission},
+};
 use cli::output::CliError;
 use collections::{SortedMap, SortedSet};
 use protocol::wording::{counted_as, uncapitalized};
@@ -71,7 +74,7 @@ fn next_steps(round: &SearchedRound) -> String {
         };
     }
     text += &format!("rerun:  gregor sim run {quoted} --repeat 5\n");
-    let missing = service_testing::missing_variables(&round.scenario);
+    let missing = references::missing_variables(&round.scenario, Omission::Variables);
     if !missing.is_empty() {
         text += &format!("To shrink or rerun it, export {}: the directory has no such values.\n", missing.join(", "));
     }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     commands::SecurityArgs,
-    output::{CliError, OutputFormat, print_json},
+    output::{CliError, OutputFormat, print_json_exactly},
     properties,
 };
 use administration::shell::quote_path;
@@ -233,7 +233,7 @@ impl StartArgs {
                 let mut described = supervisor.describe().await?;
                 described["console"] = cluster.console_address().into();
                 described["schema_registry_url"] = cluster.registry_url().into();
-                print_json(&described)?;
+                print_json_exactly(&described)?;
             }
             OutputFormat::Table => self.print_summary(&cluster).await?,
         }
@@ -286,10 +286,10 @@ impl StartArgs {
             None => println!("control API        {control}"),
         }
         if let Some(address) = cluster.console_address() {
-            println!("console            {address}");
+            println_credential!("console            {address}");
         }
         if let Some(url) = cluster.registry_url() {
-            println!("schema registry    {}={url}", registry::URL_VARIABLE);
+            println_credential!("schema registry    {}={url}", registry::URL_VARIABLE);
             if let Some(warning) = supervisor::schema_registry::port_warning(&url, cluster.registry_port()) {
                 eprintln!("{warning}");
             }

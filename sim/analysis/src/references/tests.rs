@@ -4,6 +4,10 @@ fn variables(pairs: &[(&str, &str)]) -> Variables {
     pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
+fn take(scenario: &mut Scenario, environment: &Variables) -> Secrets {
+    Secrets::take_from(scenario, environment, Omission::Variables)
+}
+
 fn scenario_with(keys: &str) -> Scenario {
     let start = "title = 't'\nduration = '9s'\ntopic = [{ name = 'out' }]\n";
     let text = format!("{start}[[workload]]\nkind = 'service'\nwebhook = true\n{keys}");
@@ -15,14 +19,16 @@ fn scenario_with(keys: &str) -> Scenario {
 fn stored(words: &[&str], environment: &[(&str, &str)]) -> String {
     let written = scenario_with(&format!("command = {words:?}"));
     let mut hidden = written.clone();
-    let secrets = Secrets::take_from(&mut hidden, &variables(environment));
+    let secrets = take(&mut hidden, &variables(environment));
 
     let mut rerun = Scenario::parse(&hidden.to_toml()).unwrap();
-    let of_rerun = Secrets::take_from(&mut rerun, &secrets.values);
+    let of_rerun = take(&mut rerun, &secrets.values);
     assert_eq!(rerun, hidden);
     assert_eq!(of_rerun.check_complete(), Ok(()));
     assert_eq!(&of_rerun.reveal_service(hidden.service().unwrap()), written.service().unwrap());
-    hidden.service().unwrap().command.join(" ")
+    let command = &hidden.service().unwrap().command;
+    assert!(command.iter().zip(words).all(|(stored, written)| stands_for(stored, written)), "{command:?}");
+    command.join(" ")
 }
 
 #[test]
@@ -78,25 +84,26 @@ fn rerun_names_each_variable_that_it_lacks() {
          input_url = 'http://localhost:{port}/?token=made-up-4'\nheaders = ['Authorization: Bearer made-up-5']",
     );
     scenario.title = "x -p made-up-2".into();
-    Secrets::take_from(&mut scenario, &Variables::new());
+    take(&mut scenario, &Variables::new());
     let text = scenario.to_toml();
     assert!(!text.contains("made-up"), "{text}");
 
-    let secrets = Secrets::take_from(&mut Scenario::parse(&text).unwrap(), &variables(&[("KEY", "")]));
+    let secrets = take(&mut Scenario::parse(&text).unwrap(), &variables(&[("KEY", "")]));
     let names = "GREGOR_DATABASE2_PASSWORD, GREGOR_DATABASE_PASSWORD, GREGOR_HEADER_AUTHORIZATION, GREGOR_PASSWORD, \
                  GREGOR_SCRAM_ANN_PASSWORD";
     assert_eq!(secrets.check_complete().unwrap_err().split_once(": set ").unwrap().1, names);
 }
 
 #[test]
-fn masks_hide_values_and_inherited_passwords_but_no_ids() {
-    let mut scenario =
-        scenario_with("command = ['env', 'URL=redis://app:p%40ss-word@db', 'N=1', 'P=ord-2027', 'F=10000001', 'x']");
-    let environment = variables(&[("PGPASSWORD", "own"), ("API_TOKEN", "t0ken"), ("SHELL", "/bin/bash")]);
-    let masks = Secrets::take_from(&mut scenario, &environment).masks(&environment);
-
-    let log = "1 redis://app:p%40ss-word@db, xp@ss-wordé pg://u:own@h own t0ken t0kens /bin/bash";
-    let hidden = "1 {env:URL}, x{env:URL}é pg://u:{env:PGPASSWORD}@h own {env:API_TOKEN} t0kens /bin/bash";
-    assert_eq!(masks.hide_in_log(log), hidden);
-    assert_eq!(masks.hide_in_output("ord-2027-1 10000001 p@ss-word"), "ord-2027-1 10000001 {env:URL}");
+fn assertion_keeps_its_harmless_values_and_saved_scenario_all_but_its_credentials() {
+    let text = "title = 't'\nduration = '9s'\ntopic = [{ name = 'a' }]\n\
+                assert = [{ command = ['env', 'LIMIT=5', 'LOGIN=made-up-1', 'TOKEN=a', 'check'] }]";
+    for (omission, expected) in [
+        (Omission::Variables, "env LIMIT=5 LOGIN={env:LOGIN} TOKEN={env:TOKEN} check"),
+        (Omission::Credentials, "env LIMIT=5 LOGIN=made-up-1 TOKEN={env:TOKEN} check"),
+    ] {
+        let mut scenario = Scenario::parse(text).unwrap();
+        Secrets::take_from(&mut scenario, &Variables::new(), omission);
+        assert_eq!(scenario.assertions[0].command.join(" "), expected);
+    }
 }
