@@ -34,5 +34,7 @@ services:
       KAFKA_LOG_DIRS: "/var/lib/kafka/data"
       GREGOR_CONSOLE_LISTENER: "0.0.0.0:9642"
       GREGOR_SCHEMA_REGISTRY_LISTENER: "0.0.0.0:8081"
+      # The port is published only on 127.0.0.1. Before you publish it elsewhere, give the registry a password instead.
+      GREGOR_SCHEMA_REGISTRY_NO_PASSWORD: "true"
 volumes:
   data:

@@ -38,6 +38,8 @@ services:
       KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT_HOST://localhost:9092,PLAINTEXT://broker-1:19092"
       GREGOR_CONSOLE_LISTENER: "0.0.0.0:9642"
       GREGOR_SCHEMA_REGISTRY_LISTENER: "0.0.0.0:8081"
+      # The port is published only on 127.0.0.1. Before you publish it elsewhere, give the registry a password instead.
+      GREGOR_SCHEMA_REGISTRY_NO_PASSWORD: "true"
   broker-2:
     <<: *node
     hostname: broker-2

@@ -81,13 +81,15 @@ def test_container_meets_faults_and_reaches_only_brokers_and_registry(container,
             assert int(cluster.url.split(":")[-1]) in ports
             assert container("open_ports", HOST, ports) == [port - 1, port, port + 1, port + 2]
         with check("the container and the host share the schema registry"):
-            assert cluster.environment["ADVERTISED_SCHEMA_REGISTRY_URL"] == f"http://{HOST}:{port - 1}"
-            assert container("register", f"http://{HOST}:{port - 1}", "orders-value", {}) == 200
+            credentials, address = cluster.environment["ADVERTISED_SCHEMA_REGISTRY_URL"].removeprefix("http://").split("@")
+            assert address == f"{HOST}:{port - 1}"
+            login = {"Authorization": f"Basic {base64.b64encode(credentials.encode()).decode()}"}
+            assert [container("register", f"http://{address}", "orders-value", it) for it in ({}, login)] == [401, 200]
             subjects = run("curl", "-sS", "--noproxy", "*", f"{cluster.environment['SCHEMA_REGISTRY_URL']}/subjects")
             assert json.loads(subjects) == ["orders-value"]
         with check("a web page cannot use the schema registry"):
-            for headers in {"Host": "example.com"}, {"Origin": "http://example.com"}:
-                assert container("register", f"http://{HOST}:{port - 1}", "other", headers) == 403
+            assert container("register", f"http://{address}", "other", {"Host": "example.com"}) == 401
+            assert container("register", f"http://{address}", "other", login | {"Origin": "http://example.com"}) == 403
         with check("request faults"):
             cluster.fault("Produce", topic=orders, error="INVALID_RECORD")
             assert container("produce", orders, "rejected") == "INVALID_RECORD"

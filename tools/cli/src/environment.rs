@@ -69,6 +69,7 @@ const OWN_VARIABLES: &[&str] = &[
     "GREGOR_LOG",
     "GREGOR_LOG_FORMAT",
     "GREGOR_PASSWORD_FILE",
+    registry::NO_PASSWORD_VARIABLE,
     supervisor::schema_registry::PORT_VARIABLE,
     supervisor::LISTEN_VARIABLE,
 ];

@@ -18,13 +18,15 @@ pub use access::{is_authorized, url_of};
 use client::ClusterOptions;
 use runtime::{http::GracePeriods, net::Listener, sync::Shutdown, task};
 use schemas::{Format, Reference};
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 use store::Store;
 
 /// The port of Confluent's registry, which applications expect.
 pub const DEFAULT_PORT: u16 = 8081;
 /// The environment variable that gives a service the URL of its registry.
 pub const URL_VARIABLE: &str = "SCHEMA_REGISTRY_URL";
+/// The environment variable that lets a registry serve other hosts without a password, if it is `true`.
+pub const NO_PASSWORD_VARIABLE: &str = "GREGOR_SCHEMA_REGISTRY_NO_PASSWORD";
 /// The topic with the registry's state. The first change creates it.
 pub const TOPIC: &str = "_schemas";
 /// The period of a request is longer than the store's timeout, so a burst of clients cuts none short.
@@ -64,9 +66,19 @@ impl Registry {
 /// Returns a random password if the client holds credentials, which the registry would otherwise lend to every user
 /// of the host.
 pub fn password_for(client: &ClusterOptions) -> Option<String> {
+    client.connection.security.is_some().then(random_password)
+}
+
+/// Returns a password that nobody can guess.
+pub fn random_password() -> String {
     // A cryptographic generator, seeded by the operating system.
-    let random = || (0..3).map(|_| format!("{:016x}", runtime::rand::next())).collect();
-    client.connection.security.is_some().then(random)
+    (0..3).map(|_| format!("{:016x}", runtime::rand::next())).collect()
+}
+
+/// Returns whether a registry at this address needs a password: other hosts can reach it, and the user has not opted out
+/// with [`NO_PASSWORD_VARIABLE`].
+pub fn needs_password(address: IpAddr) -> bool {
+    !address.is_loopback() && !std::env::var(NO_PASSWORD_VARIABLE).is_ok_and(|value| value == "true")
 }
 
 /// Serves a registry without a cluster until `stop` is requested, and returns its URL.

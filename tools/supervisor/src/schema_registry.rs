@@ -50,6 +50,7 @@ pub(crate) async fn serve(cluster: &LocalCluster, stop: Shutdown) -> Result<Regi
     let socket = external.socket(external.registry_port());
     ports::check_external(socket)?;
     let listener = Listener::bind(&socket.to_string()).await?;
+    let password = password.or_else(|| registry::needs_password(socket.ip()).then(registry::random_password));
     let url = registry.serve_as(external.address(listener.local_address().port()), listener, password.as_deref(), stop);
     files::write_secret(cluster.folder(), EXTERNAL_URL_FILE, &url)?;
     Ok(RegistryUrls { local, external: Some(url) })

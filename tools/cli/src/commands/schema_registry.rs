@@ -2,7 +2,7 @@
 
 use super::{BootstrapArgs, Intent};
 use crate::{client_config, output::CliError};
-use registry::{DEFAULT_PORT, Registry, URL_VARIABLE};
+use registry::{DEFAULT_PORT, NO_PASSWORD_VARIABLE, Registry, URL_VARIABLE};
 use runtime::{
     net::Listener,
     sync::{Shutdown, shutdown},
@@ -18,8 +18,9 @@ use supervisor::schema_registry::{listen, port_warning};
 /// Serve a schema registry for a gregor or Apache Kafka cluster
 ///
 /// The registry has Confluent's REST API, and keeps its schemas in the topic _schemas. It is a client with your
-/// credentials, so with TLS or SASL its URL has a password. `gregor cluster start`, `gregor test` and the development
-/// server already serve one.
+/// credentials, so with TLS or SASL its URL has a password. Otherwise, an address beyond loopback needs --password-file, or
+/// GREGOR_SCHEMA_REGISTRY_NO_PASSWORD=true. `gregor cluster start`, `gregor test` and the development server already serve
+/// one.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor schema-registry -b localhost:9092\n  gregor schema-registry -b kafka:9092 \
@@ -44,6 +45,10 @@ impl SchemaRegistryArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         let client = self.bootstrap.target(Intent::Change)?.options;
         let given = self.password_file.as_deref().map(read_password).transpose()?;
+        let password = given.clone().or_else(|| registry::password_for(&client));
+        if password.is_none() {
+            check_without_password(self.listen_address, "write --password-file FILE").map_err(CliError::usage)?;
+        }
         block_on_real(async {
             let address = SocketAddr::new(self.listen_address, self.port).to_string();
             let listener = Listener::bind(&address).await.map_err(|error| {
@@ -51,15 +56,11 @@ impl SchemaRegistryArgs {
             })?;
             let signals = TerminationSignals::install()?;
             let (_trigger, stop) = shutdown();
-            let password = given.clone().or_else(|| registry::password_for(&client));
             let url = Registry::new(client).serve(listener, password.as_deref(), stop);
             match url.rsplit_once('@').filter(|_| given.is_some()) {
                 // A lasting password does not belong in a log.
                 Some((_, address)) => println!("{URL_VARIABLE}=http://{address}"),
-                None => println!("{URL_VARIABLE}={url}"),
-            }
-            if password.is_none() && !self.listen_address.is_loopback() {
-                eprintln!("warning: any host that reaches this port can change the schemas: see --password-file");
+                None => println_credential!("{URL_VARIABLE}={url}"),
             }
             eprintln!("press Ctrl-C to stop");
             signals.received().await;
@@ -68,8 +69,20 @@ impl SchemaRegistryArgs {
     }
 }
 
+/// Checks that a registry may listen at an address without a password. `remedy` says how to give it one.
+pub(super) fn check_without_password(address: IpAddr, remedy: &str) -> Result<(), String> {
+    if !registry::needs_password(address) {
+        return Ok(());
+    }
+    Err(format!(
+        "any host that reaches the schema registry at {address} could delete the schemas: {remedy}, or set \
+         {NO_PASSWORD_VARIABLE}=true if only trusted clients can reach it"
+    ))
+}
+
 pub(super) fn read_password(path: &str) -> Result<String, CliError> {
     let secret = security::read_secret(path).map_err(|error| CliError::new(format!("{path}: {error}")))?;
+    secrets::remember_setting("password", &secret);
     let password = Some(secret.trim()).filter(|password| !password.is_empty());
     password.map(str::to_owned).ok_or_else(|| CliError::new(format!("{path}: write the password as one line of UTF-8")))
 }

@@ -43,7 +43,8 @@ const SIGNAL_GRACE: Duration = Duration::from_secs(10);
 /// admin in GREGOR_PASSWORD_FILE. With --sasl, the URL in GREGOR_HTTP has a password.
 ///
 /// With --advertised-host or --advertised-port, the brokers and the schema registry get a second address, for a service
-/// in a container. The command gets it in ADVERTISED_BOOTSTRAP_SERVERS and ADVERTISED_SCHEMA_REGISTRY_URL.
+/// in a container. The command gets it in ADVERTISED_BOOTSTRAP_SERVERS and ADVERTISED_SCHEMA_REGISTRY_URL. Beyond
+/// loopback, that URL has a password, unless GREGOR_SCHEMA_REGISTRY_NO_PASSWORD is true.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor test -- pytest -q\n  gregor test --tls --sasl scram -- gregor acl list\n  gregor test \

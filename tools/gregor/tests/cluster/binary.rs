@@ -400,7 +400,7 @@ fn services(compose: &str) -> collections::SortedMap<String, Vec<(String, String
                 owner = Some(name.to_owned());
                 found.insert(name.to_owned(), shared.clone());
             }
-            (_, name) if name == "CLUSTER_ID" || name.starts_with("KAFKA_") => {
+            (_, name) if name == "CLUSTER_ID" || name.starts_with("KAFKA_") || name.ends_with("_NO_PASSWORD") => {
                 let variable = (name.to_owned(), value.trim().trim_matches('"').to_owned());
                 match &owner {
                     Some(owner) => found.get_mut(owner).expect("the service was inserted").push(variable),
@@ -476,7 +476,7 @@ fn container_mode_formats_and_starts_from_environment_with_json_logs() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gregor"));
     command.args(["--log", "info", "server", "--container"]).env_clear().envs(variables);
     command.env("GREGOR_LOG_FORMAT", "json").env("KAFKA_GREGOR_HTTP_LISTENER", "").stderr(std::process::Stdio::piped());
-    command.env("GREGOR_CONSOLE_LISTENER", "0.0.0.0:0").env("GREGOR_SCHEMA_REGISTRY_LISTENER", "127.0.0.1:0");
+    command.env("GREGOR_CONSOLE_LISTENER", "0.0.0.0:0").env("GREGOR_SCHEMA_REGISTRY_LISTENER", "0.0.0.0:0");
     command.env("TMPDIR", folder.0.path());
     let mut node = NodeProcess(command.spawn().expect("the binary runs"));
     let mut lines = BufReader::new(node.0.stderr.take().expect("stderr is piped")).lines();
@@ -504,6 +504,13 @@ fn container_mode_formats_and_starts_from_environment_with_json_logs() {
     assert_eq!(http_status(console, "/", "localhost"), "401");
     assert_eq!(http_status(console, "/", "example.com"), "403");
     assert!(seen.iter().all(|message| !message.contains(token)), "{seen:?}");
+
+    drop(node);
+    let mut node =
+        NodeProcess(command.env_remove("GREGOR_SCHEMA_REGISTRY_NO_PASSWORD").spawn().expect("the binary runs"));
+    let mut lines = BufReader::new(node.0.stderr.take().expect("stderr is piped")).lines().map_while(Result::ok);
+    let about_registry = lines.find(|line| line.contains("schema registry")).expect("the registry is mentioned");
+    assert!(about_registry.contains("set GREGOR_SCHEMA_REGISTRY_PASSWORD_FILE"), "{about_registry}");
 }
 
 fn http_status(address: &str, path: &str, host: &str) -> String {

@@ -140,6 +140,18 @@ fn registry_and_control_api_of_secure_cluster_need_passwords_that_only_owner_can
 }
 
 #[test]
+fn registry_beyond_loopback_has_a_password_unless_the_user_opts_out() {
+    let nodes = TestCluster::start("schemas-open", 1);
+    let own_command = "gregor schema-registry -b localhost:1 --listen-address 0.0.0.0 --port 0";
+    assert_fails_with(&nodes, own_command, "--password-file");
+
+    let in_test = "gregor test -n 1 --advertised-host localhost --listen-address 0.0.0.0 -- \
+                   sh -c 'echo $ADVERTISED_SCHEMA_REGISTRY_URL'";
+    assert!(ok(&nodes, in_test).starts_with("http://gregor:"));
+    assert!(ok(&nodes, &format!("GREGOR_SCHEMA_REGISTRY_NO_PASSWORD=true {in_test}")).starts_with("http://localhost:"));
+}
+
+#[test]
 fn schema_command_manages_subject_together_with_its_import() {
     let nodes = TestCluster::start("schemas-command", 1);
     let write = |file: &str, schema: Value| ok(&nodes, &format!("echo '{schema}' > {file}"));

@@ -5,7 +5,11 @@
 use super::zookeeper;
 use crate::{
     client_config,
-    commands::{BootstrapArgs, Intent, console::options, schema_registry::read_password},
+    commands::{
+        BootstrapArgs, Intent,
+        console::options,
+        schema_registry::{check_without_password, read_password},
+    },
     environment::{CONSOLE_LISTENER, REGISTRY_LISTENER, REGISTRY_PASSWORD_FILE},
     logging::announce,
     output::CliError,
@@ -86,12 +90,11 @@ fn serve_registry(listener: Listener, target: &ClusterTarget, stop: Shutdown) ->
     }
 
     let address = listener.local_address();
+    if password.is_none() {
+        check_without_password(address.ip(), &format!("set {REGISTRY_PASSWORD_FILE}")).map_err(CliError::new)?;
+    }
     let url = Registry::new(target.options.clone()).serve(listener, password.as_deref(), stop);
     announce(Level::INFO, &format!("schema registry listens on {address}"));
-    if password.is_none() && !address.ip().is_loopback() {
-        let problem = "any host that reaches the schema registry can change the schemas";
-        announce(Level::WARN, &format!("{problem}: see {REGISTRY_PASSWORD_FILE}"));
-    }
     let client = RegistryClient::new(&url, &[]).map_err(CliError::new)?;
     Ok(RegistryLocation::Named(client))
 }
