@@ -9,6 +9,7 @@
 
 mod compose;
 mod detection;
+mod fingerprints;
 mod keys;
 mod kubernetes;
 mod nodes;
@@ -26,7 +27,8 @@ mod unread;
 mod variables;
 
 pub use detection::may_describe_deployment;
-pub(crate) use keys::{is_assignment, remove_secrets, without_secrets};
+pub(crate) use fingerprints::{with_fingerprint, without_fingerprint};
+pub(crate) use keys::{HIDDEN, is_assignment, remove_secrets, without_secrets};
 pub(crate) use nodes::{ID_KEYS, ZOOKEEPER, version_numbers};
 pub(crate) use refusal::UNREAD_FILE;
 pub(crate) use strimzi::quantity;
@@ -441,6 +443,7 @@ fn merge(findings: Findings, files: &[InputFile], context: &Context<'_>) -> Resu
     if let Some((key, setting)) = keys::find_undecoded(&mut deployment) {
         return Err(setting.origin.error(format!("{key} is not UTF-8: save the file as UTF-8")));
     }
+    fingerprints::add_to(&mut deployment.gaps, files, context);
     remove_repetitions(&mut deployment);
     Ok(Reading { deployment, before: None, skipped, unknown_profile: None })
 }

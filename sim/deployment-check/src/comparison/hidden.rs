@@ -8,6 +8,7 @@ use super::pairing::ClientPair;
 use crate::{
     model::{ClientRole, Deployment, Gap, HiddenSetting, Settings, Topic},
     plan::{Layout, may_use_librdkafka},
+    readers::without_fingerprint,
 };
 use scenario::open_question::{OpenQuestion, Waiver};
 
@@ -50,7 +51,7 @@ pub(super) fn groups_of_lone_profiles(old: &Deployment, new: &Deployment) -> Vec
 pub(super) fn changed_gaps<'a>(old: &Deployment, new: &'a Deployment) -> Vec<&'a Gap> {
     let is_unchanged = |gap: &Gap, earlier: &Gap| {
         earlier.id == gap.id
-            && earlier.value == gap.value
+            && without_fingerprint(&earlier.value) == without_fingerprint(&gap.value)
             // The settings themselves may differ, because a client is named after its file.
             && gap.hides.len() <= earlier.hides.len()
     };

@@ -106,6 +106,13 @@ impl ChangedPath {
         self.key() == Some(&waiver.id) && self.after.as_ref() == Some(&waiver.value)
     }
 
+    /// Returns whether its old or its new value has a word that may be a secret.
+    fn has_secret(&self) -> bool {
+        let sides = [&self.before, &self.after].into_iter().zip(&self.public);
+        let mut texts = sides.filter_map(|(text, public)| text.as_ref().zip(public.as_ref()));
+        texts.any(|(text, public)| !text.split_whitespace().eq(public.split_whitespace()))
+    }
+
     /// Names what is added, edited or removed with it, as in `Kafka/prod:spec.kafka.metricsConfig`.
     pub fn subtree(&self) -> String {
         name_of(&self.of, &self.root)
@@ -159,16 +166,13 @@ fn question(alike: &[Vec<&ChangedPath>]) -> OpenQuestion {
     let id = name_of(&first.of, common).replace('=', "-");
     let question = OpenQuestion::new(id, cause, "review it yourself").at(&first.origin.file, first.origin.line);
 
-    // Whoever has the hash of a secret can guess at it.
-    let is_secret = |leaf: &&ChangedPath| {
-        let has_text = leaf.before.iter().chain(&leaf.after).any(|text| !text.is_empty());
-        has_text && leaf.public.iter().flatten().all(String::is_empty)
-    };
-    if leaves.iter().all(is_secret) {
-        return question;
-    }
+    // Whoever has the hash of a secret can guess at it, so secrets get only a fingerprint.
     let values = Vec::from_iter(leaves.iter().map(|leaf| (&leaf.path, &leaf.public[0], &leaf.public[1])));
-    question.with_value(acceptance::hash(&(owners, values)))
+    let mut value = acceptance::hash(&(owners, values));
+    if leaves.iter().any(|leaf| leaf.has_secret()) {
+        value += &secrets::fingerprint(&serde_json::json!(values_of(leaves)).to_string());
+    }
+    question.with_value(value)
 }
 
 /// Returns the properties of a running cluster or of a saved one, which have no files. The rules judge all else.

@@ -7,7 +7,7 @@ use super::{
     differences::{self, CheckedSide, Difference},
     findings::RunFindings,
 };
-use crate::runs::CheckedFailure;
+use crate::{readers::without_fingerprint, runs::CheckedFailure};
 use collections::SortedSet;
 use history::outcomes::OutcomeName;
 use scenario::{Scenario, open_question::OpenQuestion};
@@ -69,7 +69,7 @@ impl ChangeQuestions {
 }
 
 fn is_same(one: &OpenQuestion, other: &OpenQuestion) -> bool {
-    one.id == other.id && one.value == other.value
+    one.id == other.id && without_fingerprint(&one.value) == without_fingerprint(&other.value)
 }
 
 fn has(questions: &[OpenQuestion], question: &OpenQuestion) -> bool {

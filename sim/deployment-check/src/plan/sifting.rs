@@ -4,8 +4,11 @@
 //! file and the line.
 
 use super::Layout;
-use crate::model::{Platform, Settings};
-use collections::SortedSet;
+use crate::{
+    model::{Platform, Settings},
+    readers::{HIDDEN, with_fingerprint},
+};
+use collections::{SortedMap, SortedSet};
 use scenario::{
     ClusterSpec, IgnoredProperties, InvalidProperty, PropertyMap, Scenario, ScenarioError, TopicSpec, Workload,
     open_question::OpenQuestion,
@@ -29,6 +32,8 @@ pub(super) struct Sieve {
     /// Whether an invalid value of a server or a topic is an error. On a platform it is an open question, because an
     /// image's scripts or an operator may convert the value.
     is_strict: bool,
+    /// The values of each key as the files have them, because a setting hides one that may be a secret.
+    declared: SortedMap<String, String>,
 }
 
 pub(super) fn values(settings: &Settings) -> PropertyMap {
@@ -37,7 +42,15 @@ pub(super) fn values(settings: &Settings) -> PropertyMap {
 
 impl Sieve {
     pub fn new(layout: &Layout) -> Result<Self, ScenarioError> {
+        let mut declared: SortedMap<String, String> = SortedMap::new();
+        for value in layout.deployment.declarations.iter().flat_map(|declaration| declaration.values.values()) {
+            if let Some(property) = &value.property {
+                declared.entry(property.key.clone()).or_default().extend([&value.text, "\n"]);
+            }
+        }
+
         let mut sieve = Self {
+            declared,
             cluster: layout.product.clone(),
             server_questions: Vec::new(),
             ignored: IgnoredProperties::default(),
@@ -112,6 +125,10 @@ impl Sieve {
             if let Some(setting) = settings.get(&question.id) {
                 question.file = Some(setting.origin.file.clone());
                 question.line = setting.origin.line;
+                if setting.value == HIDDEN {
+                    question.value =
+                        self.declared.get(&question.id).map(|text| with_fingerprint("", text)).unwrap_or_default();
+                }
             }
         }
         Ok(())

@@ -295,7 +295,8 @@ mod tests {
     #[test]
     fn default_applies_once_user_accepts_the_gap() {
         let deployment = directory(&[("server.properties", SERVER), ("create.sh", CREATE)], None);
-        let waiver = Waiver { id: "unread-file".into(), value: "create.sh".into(), reason: "for tests".into() };
+        let waiver =
+            Waiver { id: "unread-file".into(), value: deployment.gaps[0].value.clone(), reason: "for tests".into() };
         let plan = CheckPlan::new(&deployment, &CheckOptions { accept: vec![waiver], ..CheckOptions::default() });
         assert_eq!(CheckVerdict::of(&plan.unwrap(), &[], &[]).status, Fail);
     }

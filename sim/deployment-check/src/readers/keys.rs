@@ -64,7 +64,7 @@ const REPLICATION_KEYS: [&str; 6] = [
     "unclean.leader.election.enable",
 ];
 /// What stands for a value that may be a secret.
-const HIDDEN: &str = "(hidden)";
+pub(crate) const HIDDEN: &str = "(hidden)";
 
 fn is_of_servers(key: &str) -> bool {
     keys::find(ConfigScope::Broker, key).is_some()

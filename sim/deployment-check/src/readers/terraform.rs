@@ -150,7 +150,8 @@ fn replacement(change: &Tree) -> Option<Gap> {
     (is_replaced && matches!(kind, "aws_msk_cluster" | "kafka_topic")).then(|| Gap {
         id: "replacement".into(),
         cause: format!("the plan replaces {address}, which deletes all its records"),
-        value: address,
+        // The next replacement has another reason.
+        value: super::with_fingerprint(&address, &change.get("change").map(Tree::canonical_text).unwrap_or_default()),
         origin: change.origin(),
         remedy: "undo the change that forces the replacement".into(),
         hides: Vec::new(),

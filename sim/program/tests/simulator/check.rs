@@ -154,6 +154,37 @@ fn gate_asks_about_removed_right_without_a_run_until_that_is_accepted() {
 }
 
 #[test]
+fn acceptance_ends_when_the_text_that_it_is_about_changes() {
+    let script = |count| format!("kafka-topics --create --topic a --replication-factor {count}");
+    let compose =
+        |count| format!("services:\n  k:\n    image: apache/kafka\n    post_start:\n      - 0\n      - {count}\n");
+    let vendor = |count| format!("{SOUND}\nconfluent.placement=rack-{count}");
+    let texts: [(&str, &str, &dyn Fn(u8) -> String); 3] = [
+        ("topics.sh", "unread-file=topics.sh@", &script),
+        ("compose.yaml", "post_start=@", &compose),
+        ("server.properties", "confluent.placement=@", &vendor),
+    ];
+    for (file, start, text) in texts {
+        let folder = tempfile::tempdir().unwrap();
+        if file == "topics.sh" {
+            fs::write(folder.path().join("server.properties"), SOUND).unwrap();
+        }
+        let ask = |count, accepted: &str| {
+            fs::write(folder.path().join(file), text(count)).unwrap();
+            let mut command = Command::new(program());
+            command.args(format!("sim check . --only broker-crash --no-advice {accepted}").split_whitespace());
+            let output = String::from_utf8(command.current_dir(folder.path()).output().unwrap().stdout).unwrap();
+            let words = Vec::from_iter(output.split_whitespace());
+            words.windows(2).find(|pair| pair[0] == "--accept" && pair[1].starts_with(start)).map(|pair| pair.join(" "))
+        };
+
+        let accepted = ask(3, "").expect(start) + " reviewed";
+        assert_eq!(ask(3, &accepted), None);
+        assert!(ask(1, &accepted).is_some(), "{accepted}");
+    }
+}
+
+#[test]
 fn short_help_of_check_fits_a_tall_screen() {
     let folder = tempfile::tempdir().unwrap();
     let (short, _) = sim(folder.path(), "check -h", 0);

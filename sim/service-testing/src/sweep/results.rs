@@ -667,7 +667,7 @@ mod tests {
         }
         let id = report.rounds[0].finding_id().unwrap();
         let waiver = |id: &str, value: &str| Waiver { id: id.into(), value: value.into(), reason: "known".into() };
-        report.waivers = vec![waiver("lost", &id["lost=".len()..]), waiver("stalled", "")];
+        report.waivers = vec![waiver("lost", &id["lost=".len()..]), waiver("lost", "")];
         for round in &mut report.rounds {
             round.accept(&report.waivers);
         }
@@ -677,7 +677,7 @@ mod tests {
             report.accepted(),
             [format!("Accepted {id} after 1 fault: in run 0, 1 record was lost. Reason: known.")]
         );
-        assert_eq!(report.unused_waivers(), ["Warning: no run has shown the finding of --accept stalled."]);
+        assert_eq!(report.unused_waivers(), ["Warning: no run has shown the finding of --accept lost=."]);
     }
 
     #[test]

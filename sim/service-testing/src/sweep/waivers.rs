@@ -37,11 +37,10 @@ impl SearchedRound {
         self.accepted.as_ref().map(|accepted| &accepted.id)
     }
 
-    /// Takes its failure or its pending input from the round, if a waiver covers that. One without a value covers all
-    /// findings with its id.
+    /// Takes its failure or its pending input from the round, if a waiver covers that.
     pub(super) fn accept(&mut self, waivers: &[Waiver]) {
         let Some((id, value)) = self.id_and_value() else { return };
-        let covers = |waiver: &&Waiver| waiver.id == id && (waiver.value.is_empty() || waiver.value == value);
+        let covers = |waiver: &&Waiver| waiver.id == id && waiver.value == value;
         let Some(waiver) = waivers.iter().find(covers).cloned() else { return };
         let id = format!("{id}={value}");
 
@@ -76,8 +75,7 @@ impl ServiceSearchReport {
         let accepted = || self.rounds.iter().filter_map(|round| round.accepted.as_ref());
         let unused = self.waivers.iter().filter(|waiver| accepted().all(|finding| finding.waiver != **waiver));
         let describe = |Waiver { id, value, .. }: &Waiver| {
-            let separator = if value.is_empty() { "" } else { "=" };
-            format!("Warning: no run has shown the finding of --accept {id}{separator}{value}.")
+            format!("Warning: no run has shown the finding of --accept {id}={value}.")
         };
         unused.map(describe).collect()
     }

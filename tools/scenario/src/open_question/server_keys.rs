@@ -291,7 +291,11 @@ pub(super) fn question(name: &str, value: &str) -> Option<OpenQuestion> {
     let question = OpenQuestion::new(name, cause, "remove it, or test it on a real cluster");
     // The text of an unknown key may be a credential.
     let is_harmless = value == "true" || value.parse::<i16>().is_ok();
-    Some(if is_harmless { question.with_value(value) } else { question })
+    Some(question.with_value(if is_harmless {
+        value.to_owned()
+    } else {
+        secrets::fingerprint(&format!("{name}={value}"))
+    }))
 }
 
 /// Returns the rows of the table of keys in `docs/differences.md`.

@@ -412,11 +412,12 @@ fn newer_protocol_is_harmless_only_after_the_upgrade() {
 }
 
 #[test]
-fn acceptance_of_a_script_is_bound_to_all_but_its_secrets() {
+fn acceptance_of_a_script_is_bound_to_its_secrets_only_by_a_fingerprint() {
     let hash = |line: &str| asked(&[("k.yaml", STRIMZI)], &[("k.yaml", STRIMZI), ("a.sh", line)]).remove(0).value;
     let first = hash("kafka-configs --alter --user a --password hunter2");
-    assert_eq!(hash("kafka-configs --alter --user a --password other"), first);
-    assert_ne!(hash("kafka-topics --delete --topic a --password hunter2"), first);
+    let other = hash("kafka-configs --alter --user a --password other");
+    assert!(other != first && other[..10] == first[..10] && first.len() == 14, "{first} and {other}");
+    assert_ne!(hash("kafka-topics --delete --topic a --password hunter2")[..10], first[..10]);
 }
 
 #[test]
@@ -497,7 +498,7 @@ fn first_acl_on_msk_is_open_question() {
 }
 
 #[test]
-fn question_has_a_hash_of_its_values_unless_they_may_be_secret() {
+fn question_has_a_hash_of_its_values_and_only_a_fingerprint_of_secrets() {
     let ask = |key: &str, from: &str, to: &str| {
         let [old, new] = [from, to].map(|value| format!("{ZOOKEEPER}{key}={value}"));
         let changed = changes(&[("s.properties", &old)], &[("s.properties", &new)]);
@@ -505,8 +506,10 @@ fn question_has_a_hash_of_its_values_unless_they_may_be_secret() {
         assert!(!format!("{question}{}", serde_json::json!(changed)).contains(to), "{question}");
         question.value
     };
-    assert_eq!(ask("ssl.key.password", "first", "second"), "");
-    assert_eq!(ask("listener.name.a.plain.sasl.jaas.config", "first", "second"), "");
+    for key in ["ssl.key.password", "listener.name.a.plain.sasl.jaas.config"] {
+        let [accepted, later] = ["second", "third"].map(|to| ask(key, "first", to));
+        assert!(accepted != later && accepted[..10] == later[..10] && later.len() == 14, "{accepted} and {later}");
+    }
 
     let hash = ask("group.max.size", "1000", "2000");
     assert_eq!(hash.len(), 10);

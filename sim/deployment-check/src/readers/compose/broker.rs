@@ -14,8 +14,10 @@ use crate::{
         nodes::{ID_KEYS, NodeSource, ROLES, VOTERS, ZOOKEEPER},
         properties,
         refusal::CHECK_RUNNING,
+        refusal::significant_text,
         storage::DEFAULT_DIRECTORY,
         variables::{self, Syntax},
+        with_fingerprint,
     },
 };
 use scenario::{ScenarioError, image_variables};
@@ -216,10 +218,10 @@ impl<'a> KafkaService<'a> {
             mounted_properties(self.service).filter(|path| image.config_paths().iter().all(|known| known != path))
         {
             // This keeps the file from counting as a cluster of its own.
-            self.service.mounted(path, context);
+            let file = self.service.mounted(path, context).and_then(Result::ok);
             self.gaps.push(Gap {
                 id: "mounted-file".into(),
-                value: path.into(),
+                value: with_fingerprint(path, &file.as_ref().map(significant_text).unwrap_or_default()),
                 origin: self.service.mounts[path].origin.clone(),
                 cause: format!("the image is not known to read {path}, so the runs leave it out"),
                 remedy: format!("set its properties in 'environment', or {CHECK_RUNNING}"),
