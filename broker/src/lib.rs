@@ -60,7 +60,7 @@ use inter_broker::InterBrokerClient;
 use lifecycle::{BrokerLifecycle, RegistrationInfo};
 use metadata::config::{PropertyOrigin, broker_keys, cordon, tiering};
 use metadata::delta::MetadataChanges;
-use metadata::image::{Image, supported_features, supported_metadata_versions};
+use metadata::image::{BrokerImage, Image, Machine, supported_features, supported_metadata_versions};
 use metadata::record::{Endpoint, FeatureRange};
 use metadata_cache::MetadataSource;
 use protocol::ids::{BrokerEpoch, BrokerId, IncarnationId, MetadataOffset};
@@ -662,6 +662,7 @@ async fn serve_when_unfenced(
     }
     serving.send_replace(true);
     tracing::info!(%node_id, "broker serves clients");
+    log_syncing_partitions(&metadata.image(), node_id);
     if security.needs_refresh() {
         security.clone().run(|| Image::clone(&metadata.image()), stop).await;
     }
@@ -693,9 +694,15 @@ fn registration(
         features.insert(protocol::topic_name::IGNORES_CASE_FEATURE.to_owned(), FeatureRange { min: 0, max: 1 });
     }
     if config.properties.value(broker_keys::GREGOR_SINGLE_MACHINE_SYNC_ENABLE) {
-        let configured = config.properties.value(broker_keys::GREGOR_MACHINE_ID).filter(|id| !id.is_empty());
-        let machine_id = configured.or_else(runtime::process::boot_id);
-        features.extend([metadata::image::machine_feature(machine_id.as_deref())]);
+        let configured = config.properties.value(broker_keys::GREGOR_MACHINE_ID);
+        let boot_id = runtime::process::boot_id();
+        let machine = Machine::new(configured.as_deref(), &boot_id.id, boot_id.is_shared);
+        log_machine(machine);
+        features.extend(machine.features());
+    } else {
+        tracing::info!(
+            "broker syncs no partition whose ISR is on one machine: gregor.single.machine.sync.enable=false"
+        );
     }
 
     RegistrationInfo {
@@ -710,6 +717,28 @@ fn registration(
         removed_logs: Vec::new(),
         checkpoint: partitions.read_metadata_checkpoint(),
     }
+}
+
+fn log_machine(machine: Machine<'_>) {
+    if machine.is_trusted {
+        tracing::info!(%machine, "broker syncs each partition whose whole ISR is on its machine");
+    } else {
+        tracing::info!(
+            %machine,
+            "broker cannot tell its machine from another, and syncs as if they were one: on separate machines, set \
+             gregor.machine.id"
+        );
+    }
+}
+
+/// Logs how many of the broker's partitions sync at its start. Later, `gregor topic describe` shows that.
+fn log_syncing_partitions(image: &Image, node_id: BrokerId) {
+    let Some(machine) = image.broker(node_id).and_then(BrokerImage::machine) else { return };
+    let hosted = image.partitions().map(|(_, state)| state).filter(|state| state.replicas.contains(&node_id));
+    // A partition that recovers from a crash has no ISR yet.
+    let isrs = Vec::from_iter(hosted.map(|state| if state.isr.is_empty() { &state.replicas } else { &state.isr }));
+    let syncing = isrs.iter().filter(|isr| image.are_on_one_machine(isr.iter().copied())).count();
+    tracing::info!(%machine, partitions = isrs.len(), syncing, "broker counts its partitions that sync on one machine");
 }
 
 fn fetcher_config(config: &BrokerConfig, brokers: InterBrokerClient) -> FetcherConfig {

@@ -24,7 +24,7 @@ pub use features::{
     supported_features, supported_metadata_versions,
 };
 pub use history::MetadataHistory;
-pub use machines::machine_feature;
+pub use machines::Machine;
 pub use producer_ids::ProducerIdsImage;
 pub use security::{SecurityImage, StoredCredential};
 pub use snapshot::SnapshotError;

@@ -11,7 +11,7 @@ use collections::{SortedMap, SortedSet};
 use protocol::{
     error_code::ErrorCode,
     ids::PartitionIndex,
-    internal::{DirectoryFault, NodeCondition},
+    internal::{self, DirectoryFault, NodeCondition},
     messages::{
         DescribeLogDirsRequest, DescribeLogDirsResponse,
         describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic},
@@ -41,6 +41,7 @@ pub(super) fn handle(
         return context.done(&response.with_error_code(error.code()));
     }
     let wants_conditions = NodeCondition::are_requested(&request);
+    let wants_machines = internal::requests_machines(&request);
     let requested: PartitionFilter = request.topics.map(|topics| {
         let partitions = topics.into_iter().flat_map(|topic| {
             let name = topic.topic.to_string();
@@ -55,12 +56,17 @@ pub(super) fn handle(
         for (number, directory) in services.partitions.describe_directories().into_iter().enumerate() {
             let replicas = services.partitions.all().into_iter().filter(|replica| replica.directory() == number);
             let future_replicas = services.partitions.future_replicas(number);
-            results.push(describe(directory, replicas, future_replicas, &requested).await);
+            results.push(describe(directory, replicas, future_replicas, &requested, wants_machines).await);
         }
         let mut response =
             DescribeLogDirsResponse::default().with_throttle_time_ms(context.throttle_time_ms()).with_results(results);
         if wants_conditions {
             response = NodeCondition::add_to(response, &Box::pin(services.conditions()).await);
+        }
+        if wants_machines {
+            let image = services.metadata.image();
+            let machines = image.brokers().filter_map(|(id, broker)| Some((id, broker.machine()?.to_string())));
+            response = internal::with_machines(response, &Vec::from_iter(machines));
         }
         context.respond(&response)
     }))
@@ -71,6 +77,7 @@ async fn describe(
     replicas: impl Iterator<Item = Arc<Partition>>,
     future_replicas: Vec<FutureReplica>,
     requested: &PartitionFilter,
+    wants_syncs: bool,
 ) -> DescribeLogDirsResult {
     let result = DescribeLogDirsResult::default()
         .with_log_dir(text(&directory.disk.root()))
@@ -89,7 +96,7 @@ async fn describe(
     }
     for replica in replicas {
         if is_requested(replica.topic(), replica.id().partition) {
-            let Ok(described) = describe_replica(&replica) else {
+            let Ok(described) = describe_replica(&replica, wants_syncs) else {
                 return DirectoryFault::Stalled.add_to(result).with_error_code(ErrorCode::KafkaStorageError.code());
             };
             topics.entry(replica.topic().clone()).or_default().push(described);
@@ -99,7 +106,7 @@ async fn describe(
         DescribeLogDirsTopic::default().with_name(topic_name(&name)).with_partitions(partitions)
     };
     let result = result.with_is_cordoned(directory.cordoned).with_topics(topics.into_iter().map(topic).collect());
-    let result = if directory.strays > 0 { protocol::internal::with_strays(result) } else { result };
+    let result = if directory.strays > 0 { internal::with_strays(result) } else { result };
     let disk = directory.disk;
     let queried = disk.clone();
     let space = runtime::select! {
@@ -126,7 +133,7 @@ fn describe_future(future: &FutureReplica) -> DescribeLogDirsPartition {
 
 /// Describes a replica: its size, any damage, and the lag of its log end offset behind its high watermark
 /// (`ReplicaManager.getLogEndOffsetLag`).
-fn describe_replica(partition: &Partition) -> Result<DescribeLogDirsPartition, Stalled> {
+fn describe_replica(partition: &Partition, wants_syncs: bool) -> Result<DescribeLogDirsPartition, Stalled> {
     let replica = partition.lock_unless_stalled()?;
     let status = replica.status();
     let mut described = DescribeLogDirsPartition::default()
@@ -134,6 +141,9 @@ fn describe_replica(partition: &Partition) -> Result<DescribeLogDirsPartition, S
         .with_partition_size(i64::try_from(status.size).unwrap_or(i64::MAX))
         .with_offset_lag((status.high_watermark.0 - status.log_end_offset.0).max(0))
         .with_is_future_key(false);
+    if wants_syncs && status.is_leader {
+        described = internal::with_syncs(described, replica.state().requires_sync());
+    }
     if let Some(report) = replica.remote_report() {
         described = report.add_to(described);
     }

@@ -10,12 +10,14 @@ mod internal_topics;
 pub mod leaderless;
 mod local;
 mod lowered_min_isr;
+mod machines;
 mod probe;
 mod problems;
 pub mod tiering;
 
 pub use internal_topics::UncreatableTopics;
 pub use local::{LocalNodes, NodeState};
+pub use machines::MachineSurvey;
 pub use probe::{Probe, ProbeFailure, ProbePlan, ProbeReply, QuorumState};
 pub use problems::{Problem, Severity, connection_problem};
 
@@ -109,6 +111,8 @@ pub struct ClusterHealth {
     lowered_min_isr: Vec<String>,
     /// The damage in the logs of the topics.
     pub damage: DamageSurvey,
+    /// The brokers' machines and the partitions that sync, if the scope is everything.
+    pub machines: MachineSurvey,
     /// Why the topics could not be described.
     pub topics_error: Option<ClientError>,
 }
@@ -129,6 +133,7 @@ impl ClusterHealth {
             min_isr: SortedMap::new(),
             lowered_min_isr: Vec::new(),
             damage: DamageSurvey::default(),
+            machines: MachineSurvey::default(),
             topics_error: None,
         }
     }

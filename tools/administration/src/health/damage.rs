@@ -10,7 +10,9 @@ use collections::{SortedMap, SortedSet};
 use futures_util::future::join_all;
 use protocol::{
     ids::Offset,
-    internal::{DamageReport, NodeCondition, RemoteTierReport, RepairStatus, with_accepted_data_loss},
+    internal::{
+        DamageReport, NodeCondition, RemoteTierReport, RepairStatus, request_machines, with_accepted_data_loss,
+    },
     messages::{
         AlterReplicaLogDirsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
         alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
@@ -184,7 +186,9 @@ impl ClusterHealth {
             DescribableLogDirTopic::default().with_topic(topic_name(name)).with_partitions(indexes)
         });
         let request = &match scope {
-            SurveyScope::Everything => NodeCondition::request(DescribeLogDirsRequest::default().with_topics(None)),
+            SurveyScope::Everything => {
+                request_machines(NodeCondition::request(DescribeLogDirsRequest::default().with_topics(None)))
+            }
             SurveyScope::Nodes | SurveyScope::Topic { .. } => {
                 DescribeLogDirsRequest::default().with_topics(Some(topics.collect()))
             }
@@ -193,7 +197,10 @@ impl ClusterHealth {
         let calls = asked.map(|(id, probe)| async move { (*id, plan.call(&probe.address, request).await) });
         for (id, response) in join_all(calls.collect::<Vec<_>>()).await {
             match response {
-                Ok(response) => self.damage.add(id, &response),
+                Ok(response) => {
+                    self.damage.add(id, &response);
+                    self.machines.add(&response);
+                }
                 Err(error) => drop(self.damage.failures.insert(id, error)),
             }
         }

@@ -7,7 +7,7 @@ use crate::{
     output::{self, CliError, OutputFormat},
     session::{ClusterTarget, WaitNotice},
 };
-use administration::health::{ClusterHealth, Probe, SurveyScope};
+use administration::health::{ClusterHealth, MachineSurvey, Probe, SurveyScope};
 use client::BrokerId;
 use runtime::{task::block_on_real, time};
 use serde_json::{Value, json};
@@ -17,12 +17,13 @@ use std::{process::ExitCode, time::Duration};
 const SURVEY_PAUSE: Duration = Duration::from_millis(250);
 /// The time in which the controllers notice that a node has failed.
 const FAILURE_DETECTION: Duration = Duration::from_secs(3);
-const HEADINGS: [&str; 3] = ["ADDRESS", "BROKER", "RESULT"];
+const HEADINGS: [&str; 4] = ["ADDRESS", "BROKER", "RESULT", "MACHINE"];
 
 /// Check the advertised addresses, the controller quorum and the partitions, and print the worst problem first
 ///
 /// Exits with 0 if the cluster is healthy, with 1 if some requests cannot succeed, and with 3 if it has only lost
 /// redundancy, or would by a restart. Warnings do not change that. With --wait, it first waits for the cluster to become healthy.
+/// It also shows each broker's machine, and how many partitions sync each write because their ISR is on one machine.
 #[derive(clap::Args)]
 #[command(
     after_help = "Examples:\n  gregor doctor\n  gregor doctor --bootstrap broker-1.example:9092 -o json\n  gregor \
@@ -41,13 +42,15 @@ impl DoctorArgs {
     pub fn run(self) -> Result<ExitCode, CliError> {
         let health = block_on_real(survey(&self.bootstrap.target(Intent::Read)?));
         let others = health.bootstrap.iter().filter(|it| health.brokers.values().all(|one| one.address != it.address));
-        let brokers = health.brokers.iter().map(|(id, probe)| row(probe, Some(*id)));
-        let rows: Vec<_> = others.map(|probe| row(probe, None)).chain(brokers).collect();
+        let brokers = health.brokers.iter().map(|(id, probe)| row(probe, Some(*id), &health.machines));
+        let rows: Vec<_> = others.map(|probe| row(probe, None, &health.machines)).chain(brokers).collect();
         let warnings = health.warnings();
         match self.output {
             OutputFormat::Json => {
                 let addresses = output::json_rows(&HEADINGS, &rows);
-                health::print_json(&health, json!({ "addresses": addresses, "warnings": warnings }))?;
+                let syncing = Vec::from_iter(health.machines.syncing().iter().map(ToString::to_string));
+                let details = json!({ "addresses": addresses, "warnings": warnings, "syncing_partitions": syncing });
+                health::print_json(&health, details)?;
             }
             OutputFormat::Table => {
                 health::print_verdict(&health);
@@ -59,6 +62,7 @@ impl DoctorArgs {
                     println!();
                     output::print_rows(self.output, &HEADINGS, &rows)?;
                 }
+                print_syncs(&health.machines);
             }
         }
         Ok(health::exit_code(&health))
@@ -81,7 +85,16 @@ async fn survey(target: &ClusterTarget) -> ClusterHealth {
     }
 }
 
-fn row(probe: &Probe, broker: Option<BrokerId>) -> Vec<Value> {
+fn print_syncs(survey: &MachineSurvey) {
+    if !survey.syncs.is_empty() && !survey.machines.is_empty() {
+        let syncing = survey.syncing().len();
+        let all = output::counted(survey.syncs.len(), "partition");
+        println!("\nsyncing each write, with all in-sync replicas on one machine: {syncing} of {all}");
+    }
+}
+
+fn row(probe: &Probe, broker: Option<BrokerId>, survey: &MachineSurvey) -> Vec<Value> {
+    let machine = broker.and_then(|id| survey.machines.get(&id).cloned());
     let result = probe.result.as_ref().map_or_else(ToString::to_string, |_| "ok".to_owned());
-    vec![probe.address.as_str().into(), broker.map(|id| id.0).into(), result.into()]
+    vec![probe.address.as_str().into(), broker.map(|id| id.0).into(), result.into(), machine.into()]
 }

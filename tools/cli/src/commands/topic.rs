@@ -71,6 +71,9 @@ enum Command {
         internal: bool,
     },
     /// Show the leader, replicas, in-sync replicas and offsets of each partition, and any transaction that holds it back
+    ///
+    /// SYNCS says whether a record is committed only once it is synced, because all in-sync replicas are on one machine.
+    /// MACHINE is the leader's.
     Describe {
         /// Topics to describe (default: all topics, with one line for the internal ones)
         names: Vec<String>,
@@ -380,8 +383,8 @@ async fn describe(session: &Session, names: &[String], format: OutputFormat) -> 
     }
     let shown = || topics.iter().filter(|(name, _)| !(summarizes && is_internal(name)));
     let reports = Box::pin(session.survey_tiers(&topics)).await;
-    let ranges = Box::pin(partitions::log_ranges(session, shown().collect())).await;
-    partitions::print(shown().collect(), &ranges, &reports, format)?;
+    let (ranges, machines) = Box::pin(partitions::survey(session, shown().collect())).await;
+    partitions::print(shown().collect(), &ranges, &reports, &machines, format)?;
     if summarizes {
         InternalTopics::of(&topics).print();
     }

@@ -312,6 +312,8 @@ fn commands_print_numbers_seek_send_headers_and_clean_up() {
     let mut with_offsets = described.clone();
     with_offsets[0]["log_start_offset"] = json!(0);
     with_offsets[0]["high_watermark"] = json!(2);
+    with_offsets[0]["syncs"] = json!(false);
+    with_offsets[0]["machine"] = json!(null);
     assert_eq!(
         run(&format!("topic describe -o json -b PLAINTEXT://localhost:{}", nodes.base_port)).json(0),
         with_offsets

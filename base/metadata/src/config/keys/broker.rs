@@ -124,7 +124,8 @@ keys! { KEYS in BrokerScope
     public honoured "gregor.machine.id" as GREGOR_MACHINE_ID: Option<String>,
         Text, None, Any,
         "The name of this broker's machine. Brokers with the same name lose power together. By default it is the boot \
-         id of the Linux kernel, which its containers share. Specific to gregor.";
+         id of the Linux kernel. A broker that sees none, or its container's own, then counts as being on the machine of \
+         every other. Specific to gregor.";
     internal honoured "gregor.metadata.version.max" as GREGOR_METADATA_VERSION_MAX: i32,
         Int, Some("32767"), AtLeast(30),
         "Limits the highest metadata.version that this node supports to less than its build's. A new cluster \

@@ -245,7 +245,7 @@ fn reassignment_to_one_machine_completes_when_leader_reports_sync() {
     let mut fixture = Fixture::new(&[]);
     for (id, machine) in [(1, "a"), (2, "a"), (3, "b")] {
         let mut request = fixture.registration(id, 1, None);
-        let (name, range) = metadata::image::machine_feature(Some(machine));
+        let (name, range) = metadata::image::Machine::new(Some(machine), "", false).features().remove(0);
         let feature = protocol::messages::broker_registration_request::Feature::default().with_name(name.into());
         request.features.push(feature.with_max_supported_version(range.max));
         fixture.decide(request);
