@@ -220,11 +220,26 @@ def test_external_listener_has_own_security(values, inside, outside, is_anonymou
 
 
 @pytest.mark.parametrize(
-    "is_scale_down, pod, passes", [("false", "gone.invalid", True), ("false", "localhost", False), ("true", "gone.invalid", False)]
+    "is_scale_down, pod, installed, passes",
+    [
+        ("false", "gone.invalid", {}, True),
+        ("false", "localhost", {}, False),
+        ("true", "gone.invalid", {}, False),
+        ("false", "gone.invalid", {"server.properties": "a=b", "replicaCount": "3"}, True),
+        ("false", "gone.invalid", {"server.properties": "a=b", "replicaCount": "4"}, False),
+        ("false", "gone.invalid", {"server.properties": "a=b"}, False),
+    ],
 )
-def test_hook_passes_without_cluster_only_if_no_pod_is_removed(gregor, tmp_path, port, is_scale_down, pod, passes):
-    [container] = render()["Pod", HOOKS["upgrade"]]["spec"]["containers"]
-    variables = {variable["name"]: variable["value"] for variable in container["env"]} | {
+def test_hook_passes_without_cluster_only_if_no_pod_is_removed(gregor, tmp_path, port, is_scale_down, pod, installed, passes):
+    objects = render()
+    assert objects["ConfigMap", "gregor"]["data"]["replicaCount"] == "3"
+    [container] = objects["Pod", HOOKS["upgrade"]]["spec"]["containers"]
+    variables = {}
+    for variable in container["env"]:
+        value = variable["value"] if "value" in variable else installed.get(variable["valueFrom"]["configMapKeyRef"]["key"])
+        if value is not None:
+            variables[variable["name"]] = value
+    variables |= {
         "PATH": f"{gregor.parent}:{os.environ['PATH']}",
         "GREGOR_BOOTSTRAP": f"127.0.0.1:{port}",
         "GREGOR_COMMAND_CONFIG": tmp_path / "client.properties",
@@ -273,6 +288,10 @@ def test_release_loses_no_record_in_rolling_update(kubelet, work, check):
     with check("each broker has its zone as its rack, and uses all its settings"):
         assert sorted(re.findall("zone-.", first.shell("gregor broker list"))) == ["zone-a", "zone-b", "zone-c"]
         assert not re.search("unknown configuration key|no effect|not on a volume", first.log.read_text())
+
+    with check("each broker has its pod's node as its machine"):
+        machines = {address["machine"] for address in json.loads(first.shell("gregor doctor -o json"))["addresses"]}
+        assert machines - {None} == {pod.spec["nodeName"] for pod in brokers(kubelet)}
 
     with check("a user needs ACLs"):
         first.shell("gregor topic create orders --partitions 6")

@@ -108,7 +108,12 @@ class Pod:
         """Returns the words that give a command the root, the user and the variables of a container."""
         variables = {**self.kubelet.image.environment, "INTEROP_WORK": self.kubelet.work}
         for variable in container.get("env", []):
-            if "valueFrom" in variable:
+            if reference := variable.get("valueFrom", {}).get("configMapKeyRef"):
+                config_maps = self.kubelet.api.call("GET", "configmaps")["items"]
+                data = next((found["data"] for found in config_maps if found["metadata"]["name"] == reference["name"]), {})
+                if reference["key"] in data:
+                    variables[variable["name"]] = data[reference["key"]]
+            elif "valueFrom" in variable:
                 section, field = variable["valueFrom"]["fieldRef"]["fieldPath"].split(".")
                 variables[variable["name"]] = self.manifest[section][field]
             else:

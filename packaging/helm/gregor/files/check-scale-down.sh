@@ -19,10 +19,14 @@ undrained_brokers() {
     END { exit counts == 0 }'
 }
 
-# A rollback and Argo CD run the hook without a look at the StatefulSet. Then only DNS shows that a pod is to go.
+# A rollback and Argo CD run the hook without a look at the StatefulSet. Then the installed ConfigMap has the number of
+# brokers, unless it is of an earlier chart. DNS knows only the pods that run, but also those of `kubectl scale`.
 may_remove_pod() {
   local not_found=2
   [[ $IS_SCALE_DOWN == false ]] || return 0
+  if [[ ${INSTALLED_PROPERTIES-} ]]; then
+    [[ ${INSTALLED_REPLICA_COUNT-} ]] && ((INSTALLED_REPLICA_COUNT <= REPLICA_COUNT)) || return 0
+  fi
   getent hosts "$FIRST_REMOVED_POD" >/dev/null
   (($? != not_found))
 }
@@ -37,5 +41,5 @@ elif may_remove_pod; then
   refuse "the cluster does not list its replicas: repair it first, and do not change its TLS or SASL in the same step"
 else
   # A cluster that is new or down must still get its configuration.
-  echo "gregor: the cluster does not list its replicas, but DNS has no pod that would be removed"
+  echo "gregor: the cluster does not list its replicas, but this revision removes no broker"
 fi

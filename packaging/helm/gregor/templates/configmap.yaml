@@ -5,3 +5,5 @@ metadata:
   {{- include "gregor.metadata" . | nindent 2 }}
 data:
   {{- include "gregor.files" . | nindent 2 }}
+  {{- /* For the hook of the next revision. It is not among the files, because a change of those restarts the pods. */}}
+  replicaCount: {{ int .Values.replicaCount | quote }}

@@ -26,7 +26,7 @@ metadata:
     helm.sh/hook: {{ $hook }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
-{{- /* A hook runs before the other objects of its revision exist, so it uses neither the ConfigMap nor the ServiceAccount. */}}
+{{- /* A hook runs before the other objects of its revision exist, so it needs neither the ConfigMap nor the ServiceAccount. */}}
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -61,6 +61,13 @@ spec:
           value: {{ $hook }}
         - name: IS_SCALE_DOWN
           value: {{ and $isScaleDown (eq $hook "pre-upgrade") | quote }}
+        # These two are of the revision that is installed, and are unset if there is none.
+        - name: INSTALLED_PROPERTIES
+          valueFrom:
+            configMapKeyRef: {name: {{ $name }}, key: server.properties, optional: true}
+        - name: INSTALLED_REPLICA_COUNT
+          valueFrom:
+            configMapKeyRef: {name: {{ $name }}, key: replicaCount, optional: true}
         - name: FIRST_REMOVED_POD
           value: {{ $name }}-{{ $brokers }}.{{ include "gregor.podDomain" . }}
         - name: CLIENT_PROPERTIES

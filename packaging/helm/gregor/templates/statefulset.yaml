@@ -101,6 +101,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            - name: NODE_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
             - name: POD_DOMAIN
               value: {{ include "gregor.podDomain" . }}
             - name: CONTROLLERS
