@@ -7,11 +7,47 @@ use protocol::{
     frame::{LENGTH_BYTES, decode_response, encode_request},
     ids::MetadataOffset,
     internal::{deny_super_user, envelope_offset, envelope_throttle_time, require_acls},
-    messages::{EnvelopeRequest, Request},
+    messages::{
+        EnvelopeRequest, IncrementalAlterConfigsRequest, Request,
+        incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    },
 };
 use runtime::time::Instant;
 use socket_server::context::RequestContext;
 use std::{net::IpAddr, sync::Arc, time::Duration};
+
+const ALTER_CONFIGS_VERSION: i16 = 1;
+const TOPIC_RESOURCE: i8 = 2;
+const BROKER_RESOURCE: i8 = 4;
+
+/// Sets configs of a topic, or else of all brokers, on behalf of this broker. Returns the metadata offset that includes them.
+///
+/// # Errors
+/// The error code, with the controller's reason if it gives one.
+pub(crate) async fn set_configs(
+    controllers: &Arc<ControllerLink>,
+    topic: Option<&str>,
+    configs: &[(&'static str, String)],
+    deadline: Instant,
+) -> Result<Option<MetadataOffset>, (ErrorCode, Option<String>)> {
+    let config = |(name, value): &(&'static str, String)| {
+        AlterableConfig::default().with_name((*name).into()).with_value(Some(value.clone().into()))
+    };
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(if topic.is_some() { TOPIC_RESOURCE } else { BROKER_RESOURCE })
+        .with_resource_name(topic.unwrap_or_default().to_owned().into())
+        .with_configs(configs.iter().map(config).collect());
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+
+    let sent = to_controller(controllers, None, ALTER_CONFIGS_VERSION, &request, deadline).await;
+    let (response, offset) = sent.map_err(|code| (code, None))?;
+    match response.responses.iter().find(|result| result.error_code != ErrorCode::None.code()) {
+        Some(result) => {
+            Err((ErrorCode::from_wire(result.error_code), result.error_message.as_deref().map(str::to_owned)))
+        }
+        None => Ok(offset),
+    }
+}
 
 /// Sends `request` to the controller in the given API version, on behalf of a client or else of this broker. Returns
 /// the response, and the metadata offset that includes its effects.

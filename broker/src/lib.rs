@@ -203,6 +203,7 @@ impl Broker {
     ) -> Self {
         let LoadedReplicas { partitions, previous_broker_epoch, corrupt_logs: corrupt, removed_logs, channels } =
             loaded;
+        partitions.load_earlier_cleanup();
         let mut registration = registration(&config, incarnation_id, network.endpoints(), &partitions);
         let BrokerNetwork { inter_broker, others, security, brokers, controller_login: login } = network;
         let unused_proof = previous_broker_epoch.filter(|_| corrupt.is_empty());
@@ -622,9 +623,9 @@ fn replicate(
     }
 }
 
-/// Waits until the metadata has this broker's registration, and therefore every earlier change. Then switches to the
-/// dynamic stores, frees space on full disks and requests unfencing, and starts serving clients once the broker is
-/// unfenced. From then on, keeps the certificates current.
+/// Waits until the metadata has this broker's registration, and therefore every earlier change. Then raises a retention
+/// that a restore has shortened, switches to the dynamic stores, frees space on full disks and requests unfencing, and
+/// starts serving clients once the broker is unfenced. From then on, keeps the certificates current.
 async fn serve_when_unfenced(
     services: Arc<Services>,
     PendingListeners { server, inter_broker, clients }: PendingListeners,
@@ -640,6 +641,7 @@ async fn serve_when_unfenced(
         let far_future = time::now() + Duration::from_secs(u64::from(u32::MAX));
         let broker_epoch = lifecycle.registered().await;
         metadata.wait_until(far_future, |image| image.offset() > MetadataOffset(broker_epoch.0)).await;
+        Box::pin(services.partitions.keep_earlier_cleanup(metadata, &services.forwarding)).await;
         security.restore(&metadata.image()).await?;
         if let Some(listener) = inter_broker {
             listener.serve(&server);

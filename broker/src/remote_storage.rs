@@ -104,8 +104,8 @@ pub enum RemoteError {
     },
     /// The topic was tiered after the backup from which the metadata is restored.
     #[error(
-        "the restored metadata does not know the records in {folder}, and consumers skip them: first set the retention \
-         that topic {topic} had, then {remedy} tiered storage for that topic"
+        "the restored metadata does not know the records in {folder}, so consumers cannot read them: first set the \
+         retention that topic {topic} had, then {remedy} tiered storage for that topic"
     )]
     ForgottenFolder {
         /// The topic's name.

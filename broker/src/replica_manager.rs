@@ -9,6 +9,7 @@ mod changes;
 mod checkpoints;
 mod compaction;
 mod creation;
+mod earlier_cleanup;
 mod loading;
 mod metadata_checkpoint;
 mod monitoring;
@@ -222,6 +223,7 @@ pub struct ReplicaManager {
     /// Notified when a log directory fails.
     failed: Notify,
     cleaner: Lock<CleanerStatus>,
+    earlier_cleanup: Lock<earlier_cleanup::EarlierCleanup>,
     /// How repairs reach the other brokers, once they run.
     brokers: OnceLock<InterBrokerClient>,
 }

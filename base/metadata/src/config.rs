@@ -20,6 +20,7 @@ pub mod limits;
 pub mod memory;
 pub mod mirror;
 mod properties;
+pub mod retention;
 pub mod share;
 pub mod store_id;
 pub mod streams;

@@ -51,7 +51,7 @@ pub use node_condition::{ConditionSeverity, DirectoryState, NodeCondition};
 pub use rebalance_history::{RebalanceHistory, RebalanceSummary};
 pub use registration::{MetadataCheckpoint, MetadataPosition, heartbeat_age, with_heartbeat_age};
 pub(crate) use remote_tier::AWAITS_STORE_TAG;
-pub use remote_tier::{RemoteTierReport, RestoreReport, leader_awaits_store};
+pub use remote_tier::{RemoteTierReport, RestoreReport, StoredTopicReport, leader_awaits_store};
 pub use removed_logs::{removed_logs, with_removed_logs};
 pub use repair::{
     DamageReport, LogCondition, LogDescription, RepairStatus, ReplicaReadRequest, ReplicaReadResponse,

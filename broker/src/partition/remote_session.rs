@@ -3,6 +3,7 @@
 
 use crate::remote_storage::{RemoteWait, downloads::RemoteReader};
 use protocol::ids::{LeaderEpoch, Offset};
+use protocol::internal::StoredTopicReport;
 use runtime::sync::{Notify, ShutdownTrigger};
 use runtime::time::Instant;
 use std::{sync::Arc, time::Duration};
@@ -27,6 +28,8 @@ pub(super) struct RemoteSession {
     pub holds_election: bool,
     /// What keeps the leader from using the manifest. The replica's next session in this generation starts with it.
     pub conflict: Option<ManifestConflict>,
+    /// What the store has said about the topic, until this leader has written the manifest.
+    pub stored_topic: StoredTopicReport,
     /// Why the task's last round failed.
     pub failure: Option<String>,
     /// Why a read has last failed, and when.
@@ -59,6 +62,7 @@ impl RemoteSession {
             loaded: None,
             holds_election,
             conflict: None,
+            stored_topic: StoredTopicReport::Unread,
             failure: None,
             read_failure: None,
             behind_since: None,

@@ -19,9 +19,6 @@ use metadata::config::broker_keys;
 use metadata::config::store_id::{self, StoreId};
 use metadata::config::tiering::TopicFolder;
 use metadata::image::Image;
-use protocol::error_code::ErrorCode;
-use protocol::messages::IncrementalAlterConfigsRequest;
-use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use runtime::objects::PutCondition;
 use runtime::{rand, time};
 use std::{sync::Arc, time::Duration};
@@ -36,8 +33,6 @@ const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// For how long a request to take the store over lets leaders give up their own records. It must not hold against a copy of
 /// the cluster that takes the store over in its turn.
 const TAKE_OVER_TIME_MAX: Duration = Duration::from_secs(600);
-const ALTER_CONFIGS_VERSION: i16 = 1;
-const BROKER_RESOURCE: i8 = 4;
 
 /// Notes a request to take the store over. The first broker to do so ends it, so a periodic check would miss it.
 pub(crate) fn on_broker_configs(remote: &RemoteStorage, image: &Image) {
@@ -180,20 +175,11 @@ async fn renew_and_register(
 
 /// Has the controller record the id of the store. It refuses if it has another.
 async fn register(remote: &RemoteStorage, controllers: &Arc<ControllerLink>, id: &str) -> Result<(), String> {
-    let config = AlterableConfig::default().with_name(store_id::KEY.into()).with_value(Some(id.to_owned().into()));
-    let resource = AlterConfigsResource::default().with_resource_type(BROKER_RESOURCE).with_configs(vec![config]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-
     let deadline = time::now() + remote.request_timeout;
-    let sent = forwarding::to_controller(controllers, None, ALTER_CONFIGS_VERSION, &request, deadline).await;
-    let (response, _) = sent.map_err(|code| code.to_string())?;
-    match response.responses.iter().find(|result| result.error_code != ErrorCode::None.code()) {
-        Some(result) => {
-            let code = ErrorCode::from_wire(result.error_code);
-            Err(format!("{code}: {}", result.error_message.as_deref().unwrap_or_default()))
-        }
-        None => Ok(()),
-    }
+    let configs = [(store_id::KEY, id.to_owned())];
+    let set = forwarding::set_configs(controllers, None, &configs, deadline).await;
+    set.map(drop)
+        .map_err(|(code, reason)| reason.map_or_else(|| code.to_string(), |reason| format!("{code}: {reason}")))
 }
 
 /// Returns the id of the store if the cluster owns it now. Brings the record up to date if the store accepts that.

@@ -109,6 +109,10 @@ impl ReplicaManager {
             partition.lock_unless_stalled().is_ok_and(|replica| replica.due_compaction().is_some())
         };
         let Some(partition) = self.get(tp).filter(is_due) else { return ControlFlow::Continue(()) };
+        if self.topics_to_spare().contains(&tp.topic_id) {
+            skipped.insert(tp);
+            return ControlFlow::Continue(());
+        }
 
         let directory = partition.directory();
         let this = self.clone();

@@ -228,6 +228,7 @@ impl ReplicaManager {
             replicas: Lock::new(LockRank::ReplicaMap, ReplicaMap { unclaimed, ..ReplicaMap::default() }),
             apply_lock: Lock::new(LockRank::MetadataUpdate, ()),
             adoptions: task::Batcher::default(),
+            earlier_cleanup: Lock::new(LockRank::Innermost, Default::default()),
             election_ended: Arc::default(),
             fetcher_commands,
             moves: Lock::new(LockRank::ReplicaMoves, Moves { interrupted, ..Moves::default() }),

@@ -4,7 +4,7 @@
 //! broker was down detect their metadata loss. The file is written in the background and may be a second behind after a
 //! crash; a broker that crashed leaves every ISR anyway.
 
-use super::ReplicaManager;
+use super::{ReplicaManager, earlier_cleanup::EarlierCleanup};
 use crate::failure::METADATA_CHECKPOINT;
 use protocol::internal::{MetadataCheckpoint, MetadataPosition};
 use runtime::mutant;
@@ -18,11 +18,26 @@ impl ReplicaManager {
 
     /// Returns the newest checkpoint of all online log directories. An unreadable checkpoint counts as missing.
     pub fn read_metadata_checkpoint(&self) -> Option<MetadataCheckpoint> {
+        self.read_newest_checkpoint().map(|(checkpoint, _)| checkpoint)
+    }
+
+    /// Reads what the topics' configs deleted when the broker last ran. Call it before the metadata arrives.
+    pub fn load_earlier_cleanup(&self) {
+        if let Some((checkpoint, appendix)) = self.read_newest_checkpoint() {
+            *self.earlier_cleanup.lock() = EarlierCleanup::decode(checkpoint.position, &appendix).unwrap_or_default();
+        }
+    }
+
+    fn read_newest_checkpoint(&self) -> Option<(MetadataCheckpoint, Vec<u8>)> {
         let files = self.live_directories().filter_map(|(_, directory)| directory.disk.read(METADATA_CHECKPOINT).ok());
+        let decode = |bytes: &[u8]| {
+            MetadataCheckpoint::decode_with_appendix(bytes)
+                .map(|(checkpoint, appendix)| (checkpoint, appendix.to_vec()))
+        };
         // A restore rewinds metadata offsets, but not producer ids.
         files
-            .filter_map(|bytes| MetadataCheckpoint::decode(&bytes))
-            .max_by_key(|checkpoint| (checkpoint.next_producer_id, checkpoint.position.offset))
+            .filter_map(|bytes| decode(&bytes))
+            .max_by_key(|(checkpoint, _)| (checkpoint.next_producer_id, checkpoint.position.offset))
     }
 
     /// Returns the text of a file that the broker can do without, from each log directory in which it is readable.
@@ -47,7 +62,7 @@ impl ReplicaManager {
     #[mutant("isr-response-is-not-checkpointed", self.context.image.checkpoint_ahead() => None)]
     pub(super) async fn write_metadata_checkpoint(&self, number: usize) {
         let directory = &self.directories[number];
-        if directory.has_failed() || !self.replicas.lock().is_active {
+        if directory.has_failed() || !self.replicas.lock().is_active || !self.topics_to_spare().is_empty() {
             return;
         }
         let mut checkpoints = directory.checkpoints.lock().await;
@@ -58,7 +73,8 @@ impl ReplicaManager {
             return;
         }
         let checkpoint = ahead.unwrap_or_else(|| image.checkpoint());
-        match directory.disk.write_atomically(METADATA_CHECKPOINT, &checkpoint.encode()).await {
+        let bytes = checkpoint.encode_with(&EarlierCleanup::encode(&image, &self.properties));
+        match directory.disk.write_atomically(METADATA_CHECKPOINT, &bytes).await {
             Ok(()) => checkpoints.metadata_offset = offset,
             Err(error) => self.fail_on_error(number, Err(LogError::io("write", METADATA_CHECKPOINT, error))),
         }

@@ -85,8 +85,9 @@ impl ReplicaManager {
         }
         let _running = directory.retention.lock().await;
         let replicas = self.all().into_iter().filter(|partition| partition.directory() == dir_index);
+        let spared = self.topics_to_spare();
         let mut retired = Vec::new();
-        for partition in replicas {
+        for partition in replicas.filter(|partition| !spared.contains(&partition.id().topic_id)) {
             let has_old_segments = partition.lock().map(|mut replica| replica.apply_retention());
             if has_old_segments == Ok(true) {
                 retired.push(partition);

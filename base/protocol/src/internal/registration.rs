@@ -48,6 +48,11 @@ impl MetadataCheckpoint {
     /// Encodes the checkpoint for both the file and the wire: a CRC-32C, then the fields. Later versions may append
     /// fields.
     pub fn encode(&self) -> Bytes {
+        self.encode_with(&[])
+    }
+
+    /// Like [`Self::encode`], with an appendix that the CRC covers and [`Self::decode`] skips.
+    pub fn encode_with(&self, appendix: &[u8]) -> Bytes {
         let mut fields = Vec::new();
         fields.put_i64(self.position.offset.0);
         for id in [self.position.term_id, self.quorum_id] {
@@ -56,11 +61,17 @@ impl MetadataCheckpoint {
         }
         fields.put_i32(self.leader_epoch_max.0);
         fields.put_i64(self.next_producer_id.0);
+        fields.put_slice(appendix);
         [&crc32c(&fields).to_be_bytes(), &fields[..]].concat().into()
     }
 
     /// Decodes the output of [`Self::encode`]. Returns `None` if the bytes are corrupt.
-    pub fn decode(mut bytes: &[u8]) -> Option<Self> {
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        Self::decode_with_appendix(bytes).map(|(checkpoint, _)| checkpoint)
+    }
+
+    /// Decodes the output of [`Self::encode_with`]. Returns `None` if the bytes are corrupt.
+    pub fn decode_with_appendix(mut bytes: &[u8]) -> Option<(Self, &[u8])> {
         if bytes.try_get_u32().ok()? != crc32c(bytes) {
             return None;
         }
@@ -68,12 +79,13 @@ impl MetadataCheckpoint {
         let mut id = || Some((bytes.try_get_u8().ok()? != 0).then_some(TermId(bytes.try_get_u64().ok()?)));
         let term_id = id()?;
         let quorum_id = id()?;
-        Some(Self {
+        let checkpoint = Self {
             position: MetadataPosition { offset, term_id },
             quorum_id,
             leader_epoch_max: LeaderEpoch(bytes.try_get_i32().ok()?),
             next_producer_id: ProducerId(bytes.try_get_i64().ok()?),
-        })
+        };
+        Some((checkpoint, bytes))
     }
 
     /// Adds the checkpoint to a registration request as a tagged field.

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 const TAG: i32 = 20_001;
 const RESTORE_TAG: i32 = 20_002;
+const STORED_TOPIC_TAG: i32 = 20_011;
 /// The tag of an empty field in one partition of the response to a follower's Fetch.
 pub(crate) const AWAITS_STORE_TAG: i32 = 20_003;
 
@@ -35,6 +36,23 @@ pub struct RemoteTierReport {
     /// It has a tagged field of its own, which version 0.1.0 does not send.
     #[serde(skip)]
     pub restore: RestoreReport,
+    /// It has a tagged field of its own too, which version 0.3.0 does not send.
+    #[serde(skip)]
+    pub stored_topic: Option<StoredTopicReport>,
+}
+
+/// What the object store says about a partition's topic. After a restore, that is newer than the metadata.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StoredTopicReport {
+    /// The store has not answered this leader yet.
+    #[default]
+    Unread,
+    /// The store has no manifest of this topic, or the cluster keeps the manifest current.
+    NothingNewer,
+    /// The store has a folder of the topic that the metadata does not know.
+    Forgotten,
+    /// The manifest has this number of partitions, and these names and values of configs.
+    Found(usize, Vec<(String, String)>),
 }
 
 /// What a partition waits for after a crash or a restore, and what `gregor cluster take-store` would do to it.
@@ -57,7 +75,11 @@ impl RemoteTierReport {
     pub fn add_to(&self, replica: DescribeLogDirsPartition) -> DescribeLogDirsPartition {
         let bytes = postcard::to_vec(self).expect("integers and strings can be serialized");
         let restore = postcard::to_vec(&self.restore).expect("integers can be serialized");
-        replica.with_unknown_tagged_field(TAG, bytes.into()).with_unknown_tagged_field(RESTORE_TAG, restore.into())
+        let stored_topic = postcard::to_vec(&self.stored_topic).expect("integers and strings can be serialized");
+        replica
+            .with_unknown_tagged_field(TAG, bytes.into())
+            .with_unknown_tagged_field(RESTORE_TAG, restore.into())
+            .with_unknown_tagged_field(STORED_TOPIC_TAG, stored_topic.into())
     }
 
     /// Returns the report that [`Self::add_to`] added, or `None` unless the replica leads a tiered partition.
@@ -65,6 +87,7 @@ impl RemoteTierReport {
         let fields = &replica.unknown_tagged_fields;
         let report: Self = postcard::from_bytes(fields.get(&TAG)?).ok()?;
         let restore = fields.get(&RESTORE_TAG).and_then(|bytes| postcard::from_bytes(bytes).ok());
-        Some(Self { restore: restore.unwrap_or_default(), ..report })
+        let stored_topic = fields.get(&STORED_TOPIC_TAG).and_then(|bytes| postcard::from_bytes(bytes).ok()?);
+        Some(Self { restore: restore.unwrap_or_default(), stored_topic, ..report })
     }
 }

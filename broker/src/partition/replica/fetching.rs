@@ -258,6 +258,11 @@ impl Replica {
         let brokers = self.context.brokers_of(self.id);
         let start = self.log_start_for(reader).max(Offset::ZERO);
         let plan = self.state.plan_fetch(start, position, reader, last_stable_offset, epoch_end, &brokers);
+        if matches!((&plan, reader), (Err(FetchRejection::OffsetOutOfRange { .. }), FetchOrigin::Consumer { .. }))
+            && self.forgotten_offsets().is_some_and(|offsets| offsets.contains(&position.fetch_offset))
+        {
+            return Err(FetchRejection::RemoteUnavailable.into());
+        }
         if let Ok(FetchPlan::Read { .. }) = plan {
             self.check_not_removed(position.fetch_offset, reader)?;
         }

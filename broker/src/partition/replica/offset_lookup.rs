@@ -97,6 +97,8 @@ impl Partition {
         };
         if needs_manifest && sees_remote_tier() {
             self.wait_for_manifest(deadline).await;
+        } else if needs_manifest && matches!(origin, LookupOrigin::Client(_)) {
+            self.lock()?.check_nothing_forgotten(current_leader_epoch, origin)?;
         }
 
         let timestamp = match spec {
@@ -224,6 +226,19 @@ impl Replica {
             return Ok(local);
         }
         Ok(self.listed(self.log_start_offset().ok_or(FetchRejection::RemoteUnavailable)?))
+    }
+
+    /// Fails if the answer may be among the [forgotten records](Self::forgotten_offsets), which a client would then skip.
+    fn check_nothing_forgotten(
+        &self,
+        current_leader_epoch: Option<LeaderEpoch>,
+        origin: LookupOrigin,
+    ) -> Result<(), FetchError> {
+        if self.forgotten_offsets().is_none() {
+            return Ok(());
+        }
+        self.check_lookup(current_leader_epoch, origin)?;
+        Err(FetchRejection::RemoteUnavailable.into())
     }
 
     /// Looks up [`OffsetSpec::LatestTiered`] or [`OffsetSpec::EarliestPendingUpload`] (`UnifiedLog.fetchOffsetByTimestamp`).

@@ -43,6 +43,14 @@ impl Replica {
         read
     }
 
+    /// Returns the offloaded records of a topic that was tiered after the backup from which the metadata is restored. They
+    /// can be read once the topic is tiered again.
+    pub(super) fn forgotten_offsets(&self) -> Option<Range<Offset>> {
+        let start = self.state.offloaded_start().filter(|_| !self.is_tiered())?;
+        let is_forgotten = start.generation > Some(self.log.config().tiering_generation);
+        is_forgotten.then(|| start.offset..self.state.local_start_offset())
+    }
+
     /// Fails if the loaded remote tier does not reach to the local log.
     pub(super) fn check_no_gap(&self) -> Result<(), RemoteError> {
         let Some(loaded) = self.loaded_tier() else { return Ok(()) };

@@ -46,6 +46,9 @@ impl Replica {
 
     /// Returns the log start offset as clients see it.
     pub(super) fn earliest_offset(&self) -> Offset {
+        if self.forgotten_offsets().is_some() {
+            return Offset::UNKNOWN;
+        }
         if self.is_tiered() { self.reported_log_start() } else { self.earliest_local_offset() }
     }
 

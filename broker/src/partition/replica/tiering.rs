@@ -19,7 +19,7 @@ use crate::remote_storage::{RemoteWait, downloads::RemoteReader, ownership};
 use metadata::config::tiering::RestoreSource;
 use metadata::record::LeaderRecoveryState;
 use protocol::ids::Offset;
-use protocol::internal::{LogStart, RemoteTierReport};
+use protocol::internal::{LogStart, RemoteTierReport, StoredTopicReport};
 use runtime::sync::{Notify, shutdown};
 use runtime::task::JoinHandle;
 use runtime::{mutant, observe, sometimes};
@@ -358,6 +358,7 @@ impl Replica {
         Some(RemoteTierReport {
             local_offsets: self.state.local_start_offset()..self.state.log_end_offset(),
             failure: Some(error.to_string()),
+            stored_topic: Some(StoredTopicReport::Forgotten),
             ..report.unwrap_or_default()
         })
     }
@@ -375,6 +376,7 @@ impl Replica {
             lag_ms: session.behind_since.map_or(0, |since| since.elapsed().as_millis() as u64),
             failure,
             restore: self.restore_report(),
+            stored_topic: Some(session.stored_topic.clone()),
             ..RemoteTierReport::default()
         };
         if let Some(tier) = self.tier() {

@@ -27,7 +27,9 @@ impl Offloader {
         // The manifest of a wrong URL, or of a directory that is not mounted, says nothing about the log.
         let is_right_store = ownership::has_found_store(&self.remote, &self.partition.context.image);
         let (stored, version) = self.remote.read_manifest(&placement.folder).await?.unzip();
-        if let Some(stored) = stored.as_ref().filter(|stored| stored.topic.id == placement.topic.id) {
+        let own = stored.as_ref().filter(|stored| stored.topic.id == placement.topic.id);
+        self.lock()?.note_stored_topic(own.map(|stored| &stored.topic));
+        if let Some(stored) = own {
             self.lock()?.take_back_retention(stored);
         }
         let mut claimant = self.claimant(placement)?;
@@ -89,6 +91,7 @@ impl Offloader {
             "a later leader writes the first manifest of a log with deleted records"
         );
         self.lock()?.on_manifest_written(manifest);
+        self.lock()?.note_stored_topic(None);
         // It may have waited to learn who owns the store.
         self.lock()?.apply_total_retention();
         self.claim = Some(version);

@@ -16,11 +16,11 @@ use crate::partition::remote_session::ManifestConflict;
 use crate::partition::replica::Replica;
 use crate::remote_storage::{RemoteError, downloads::RemoteReader, ownership};
 use protocol::ids::{LeaderEpoch, Offset};
-use protocol::internal::{LogStart, RestoreReport};
+use protocol::internal::{LogStart, RestoreReport, StoredTopicReport};
 use protocol::record_batch::{BatchHeader, batches};
 use runtime::objects::ObjectError;
 use std::{ops::Range, sync::Arc};
-use storage::remote::{ClaimDecision, Claimant, LocalHistory, Manifest, RemoteTier};
+use storage::remote::{ClaimDecision, Claimant, LocalHistory, Manifest, ManifestTopic, RemoteTier};
 
 impl Offloader {
     /// Returns the offset from which the log has other batches than the store, or may have.
@@ -100,6 +100,16 @@ impl Replica {
     pub(super) fn set_conflict(&mut self, conflict: Option<ManifestConflict>) {
         if let Some(session) = &mut self.remote {
             session.conflict = conflict;
+        }
+    }
+
+    /// Notes the topic of a manifest that may be newer than the metadata, or that there is no such manifest.
+    pub(super) fn note_stored_topic(&mut self, topic: Option<&ManifestTopic>) {
+        if let Some(session) = &mut self.remote {
+            session.stored_topic = match topic {
+                Some(topic) => StoredTopicReport::Found(topic.partition_count, topic.configs.clone()),
+                None => StoredTopicReport::NothingNewer,
+            };
         }
     }
 

@@ -3,6 +3,8 @@
 //! The command only changes the metadata, so it needs no credentials for the store. `broker/src/remote_storage/ownership.rs`
 //! does the rest. The leaders say what that does to their partitions, and when they have done it.
 
+mod obstacles;
+
 use super::upgrade::connect;
 use crate::{
     commands::{BootstrapArgs, Intent},
@@ -14,10 +16,11 @@ use client::admin::{Admin, AlterConfigOp, AlterConfigOps, ConfigResource};
 use client::{ClientError, PartitionName};
 use collections::{SortedMap, SortedSet};
 use futures_util::future::join_all;
-use metadata::config::{store_id, topic_keys};
+use metadata::config::{retention::Retention, store_id, topic_keys};
+use obstacles::KnownTopic;
 use protocol::{
     ids::{BrokerId, Offset},
-    internal::RestoreReport,
+    internal::{RemoteTierReport, RestoreReport, StoredTopicReport},
     wording::counted,
 };
 use runtime::time;
@@ -30,6 +33,8 @@ const TIMEOUT: Duration = Duration::from_secs(150);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The time in which a broker must show that it runs and reaches the controller.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for a leader that has just started to read its manifest.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(500);
 const BROKERS: ConfigResource = ConfigResource::Broker(None);
 const PLAN: &str = "the cluster will take over the object store at the remote.log.storage.url of its brokers, and delete the \
@@ -38,7 +43,8 @@ const PLAN: &str = "the cluster will take over the object store at the remote.lo
 /// The arguments of `gregor cluster take-store`.
 #[derive(clap::Args)]
 #[command(after_help = "Use it when `gregor doctor` asks for it. Without --execute, the command changes nothing, \
-         and names the records that would be deleted or quarantined.\n\n\
+         and names the records that would be deleted or quarantined. It refuses while a topic has a shorter retention \
+         or fewer partitions than the store has noted, or would delete records there at once.\n\n\
          Examples:\n  gregor cluster take-store --bootstrap broker-1:9092 --execute")]
 pub struct TakeStoreArgs {
     #[command(flatten)]
@@ -49,6 +55,9 @@ pub struct TakeStoreArgs {
     /// Go on although a broker is down or does not answer; after a restore, that broker can delete records from the store if it returns
     #[arg(long, requires = "execute")]
     force: bool,
+    /// Go on although a topic's retention would delete records from the store, or the metadata lacks partitions or topics' folders that it has
+    #[arg(long, requires = "execute")]
+    accept_data_loss: bool,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: OutputFormat,
@@ -58,18 +67,24 @@ impl TakeStoreArgs {
     /// Acts on the local cluster in `dir` if one is given, and otherwise on the cluster at the bootstrap servers.
     pub async fn run(self, dir: Option<&Path>) -> Result<(), CliError> {
         let session = connect(&self.bootstrap, dir, Intent::change_if(self.execute)).await?;
-        let mut before = session.watch(Dependency::Brokers, TierSurvey::take(&session)).await?;
+        let mut before = session.watch(Dependency::Brokers, TierSurvey::take_when_read(&session)).await?;
         let silent = silent_brokers(&session.admin, &before.present()).await;
         before.absent.extend(silent);
         let effects = before.effects(self.execute);
         if !self.execute {
             let plan = (PLAN.to_owned(), json!({ "taken": false }));
             output::print_changes(self.output, [plan].into_iter().chain(effects).map(Ok))?;
+            for obstacle in before.obstacles() {
+                eprintln!("gregor: {obstacle}");
+            }
             output::advise_execute();
             return Ok(());
         }
 
         before.check_brokers(self.force)?;
+        if !self.accept_data_loss {
+            before.check_topics()?;
+        }
         session.watch(Dependency::Controller, request(&session.admin)).await?;
         eprintln!("waiting for a broker to write to the object store, which can take two minutes");
         let id = time::timeout(TIMEOUT, wait_for_id(&session.admin)).await.map_err(|_| {
@@ -95,6 +110,8 @@ impl TakeStoreArgs {
 /// What the leaders of the tiered partitions report.
 struct TierSurvey {
     reports: TierReports,
+    /// All topics, because one that is not tiered may have been after the backup.
+    topics: SortedMap<String, KnownTopic>,
     /// The partitions of tiered topics that have no leader, or whose leader has not responded.
     unknown: Vec<PartitionName>,
     /// The brokers with a replica of a tiered partition.
@@ -104,22 +121,45 @@ struct TierSurvey {
 }
 
 impl TierSurvey {
-    async fn take(session: &Session) -> Result<Self, CliError> {
-        let listed = session.admin.list_topics().await?;
-        let resources: Vec<_> = listed.into_iter().map(|topic| ConfigResource::Topic(topic.name)).collect();
-        let mut names = Vec::new();
-        for described in session.admin.describe_configs(&resources).await? {
-            if let (ConfigResource::Topic(name), Ok(entries)) = (described.resource, described.entries)
-                && let Some(entry) = entries.get(topic_keys::REMOTE_STORAGE_ENABLE.name())
-                && entry.value.as_deref().is_some_and(|value| value.eq_ignore_ascii_case("true"))
-            {
-                names.push(name);
+    /// Gives the leaders a little time to read the store.
+    async fn take_when_read(session: &Session) -> Result<Self, CliError> {
+        let deadline = time::now() + READ_TIMEOUT;
+        let is_unread = |report: &RemoteTierReport| report.stored_topic == Some(StoredTopicReport::Unread);
+        loop {
+            let survey = Self::take(session).await?;
+            if !survey.reports.values().any(is_unread) || time::now() >= deadline {
+                return Ok(survey);
             }
+            time::sleep(PAUSE).await;
+        }
+    }
+
+    async fn take(session: &Session) -> Result<Self, CliError> {
+        let names = Vec::from_iter(session.admin.list_topics().await?.into_iter().map(|topic| topic.name));
+        let resources = Vec::from_iter(names.iter().cloned().map(ConfigResource::Topic));
+        let mut tiered = SortedSet::new();
+        let mut retentions = SortedMap::new();
+        for described in session.admin.describe_configs(&resources).await? {
+            let (ConfigResource::Topic(name), Ok(entries)) = (described.resource, described.entries) else { continue };
+            let value_of = |key: &str| entries.get(key)?.value.as_deref();
+            if value_of(topic_keys::REMOTE_STORAGE_ENABLE.name())
+                .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+            {
+                tiered.insert(name.clone());
+            }
+            retentions.insert(name, Retention::of(value_of));
         }
 
         let described = session.admin.describe_topics(&names).await?;
-        let topics = described.into_iter().filter_map(|(name, topic)| Some((name, topic.ok()?))).collect();
+        let mut topics =
+            SortedMap::from_iter(described.into_iter().filter_map(|(name, topic)| Some((name, topic.ok()?))));
         let reports = session.survey_tiers(&topics).await;
+        let mut known = SortedMap::new();
+        for (name, topic) in &topics {
+            let retention = retentions.get(name).copied();
+            known.insert(name.clone(), KnownTopic { partition_count: topic.partitions.len(), retention });
+        }
+        topics.retain(|name, _| tiered.contains(name));
 
         let mut unknown = Vec::new();
         for (name, topic) in &topics {
@@ -129,7 +169,7 @@ impl TierSurvey {
         let partitions = topics.values().flat_map(|topic| &topic.partitions);
         let hosts = partitions.clone().flat_map(|partition| partition.replicas.iter().copied()).collect();
         let absent = partitions.flat_map(|partition| partition.offline_replicas.iter().copied()).collect();
-        Ok(Self { reports, unknown, hosts, absent })
+        Ok(Self { reports, topics: known, unknown, hosts, absent })
     }
 
     fn present(&self) -> Vec<BrokerId> {
@@ -155,6 +195,21 @@ impl TierSurvey {
             )));
         }
         Ok(())
+    }
+
+    fn obstacles(&self) -> SortedSet<String> {
+        let of_partition =
+            |(tp, report): (&PartitionName, _)| Some(obstacles::find(&tp.topic, *self.topics.get(&*tp.topic)?, report));
+        self.reports.iter().filter_map(of_partition).flatten().collect()
+    }
+
+    /// Fails if the take-over would delete or leave behind records that the store has.
+    fn check_topics(&self) -> Result<(), CliError> {
+        let mut failures = Vec::from_iter(self.obstacles().into_iter().map(CliError::new));
+        if !failures.is_empty() {
+            failures.push(CliError::new("the store is not taken over: correct that, or add --accept-data-loss"));
+        }
+        output::report_failures(failures)
     }
 
     /// Returns a line for each partition that the take-over changes, or of which that is not known.
@@ -286,6 +341,7 @@ mod tests {
     fn take_over_needs_all_brokers_and_with_force_only_leaders() {
         let mut survey = TierSurvey {
             reports: TierReports::new(),
+            topics: SortedMap::new(),
             unknown: Vec::new(),
             hosts: SortedSet::new(),
             absent: SortedSet::new(),

@@ -11,6 +11,7 @@ use crate::{
 use client::admin::NewTopic;
 use collections::SortedMap;
 use metadata::config::{
+    retention::Retention,
     tiering::{RestoreSource, TopicFolder},
     topic_keys,
 };
@@ -66,6 +67,8 @@ struct StoredTopic {
     bytes: u64,
     /// The time from which the retention of the oldest object counts, or `None` if there are no records.
     oldest_object_at: Option<WallMillis>,
+    /// The highest `retention.bytes` that would delete an object, or `None` if there are no records.
+    deletable_up_to_bytes: Option<u64>,
 }
 
 impl RestoreArgs {
@@ -137,21 +140,26 @@ fn choose<'a>(name: &str, candidates: &'a [StoredTopic]) -> Result<&'a StoredTop
     Err(CliError::new(format!("cannot restore {name}: {reason}")))
 }
 
-/// Fails if the topic's old `retention.ms` would delete some of what is restored.
+/// Fails if the topic's retention would delete some of what is restored. Repeating the old value consents to that: the
+/// lost cluster would have deleted those records too.
 fn check_retention(topic: &StoredTopic, overrides: &[(String, String)], now: WallMillis) -> Result<(), CliError> {
-    let key = topic_keys::RETENTION_MS.name();
-    if overrides.iter().any(|(name, _)| name == key) {
-        return Ok(());
-    }
-    if let Some((_, value)) = topic.configs.iter().find(|(name, _)| name == key)
-        && let Ok(retention_ms @ 0..) = value.parse::<i64>()
-        && topic.oldest_object_at.is_some_and(|oldest| now.0.saturating_sub(oldest.0) > retention_ms)
-    {
-        return Err(CliError::new(format!(
-            "cannot restore {}: {key}={value} would delete records at once: add --config {key}=-1 to keep them, or --config \
-             {key}={value}",
-            topic.name
-        )));
+    let value_in = |configs: &'_ [(String, String)], key: &str| configs.iter().rposition(|(name, _)| name == key);
+    let given = |key: &str| value_in(overrides, key).map(|at| overrides[at].1.as_str());
+    let stored = |key: &str| value_in(&topic.configs, key).map(|at| topic.configs[at].1.as_str());
+    let retention = Retention::of(|key| given(key).or_else(|| stored(key)));
+
+    let is_too_old = retention.cutoff(now).zip(topic.oldest_object_at).is_some_and(|(cutoff, oldest)| oldest < cutoff);
+    let is_too_large = retention.bytes.is_some_and(|limit| topic.deletable_up_to_bytes >= Some(limit as u64));
+    for ((key, limit), would_delete) in retention.configs().into_iter().zip([is_too_old, is_too_large]) {
+        let has_consent = given(key).is_some() && given(key) == stored(key);
+        if would_delete && !has_consent {
+            let consent = stored(key).map(|old| format!(", or --config {key}={old} for the old limit"));
+            return Err(CliError::new(format!(
+                "cannot restore {}: {key}={limit} would delete records at once: add --config {key}=-1 to keep them{}",
+                topic.name,
+                consent.unwrap_or_default()
+            )));
+        }
     }
     Ok(())
 }
@@ -261,6 +269,7 @@ async fn read_topic(store: &ObjectStore, folder: TopicFolder) -> Result<Option<S
         leader_epoch_max: LeaderEpoch(0),
         bytes: 0,
         oldest_object_at: None,
+        deletable_up_to_bytes: None,
     };
 
     let mut next = Some(first);
@@ -270,7 +279,10 @@ async fn read_topic(store: &ObjectStore, folder: TopicFolder) -> Result<Option<S
         topic.manifest_count += 1;
         topic.partition_count = topic.partition_count.max(manifest.topic.partition_count);
         topic.leader_epoch_max = topic.leader_epoch_max.max(manifest.leader_epoch);
-        topic.bytes += manifest.objects.iter().map(|object| object.batch_bytes).sum::<u64>();
+        let bytes: u64 = manifest.objects.iter().map(|object| object.batch_bytes).sum();
+        let without_first = manifest.objects.first().map(|first| bytes - first.batch_bytes);
+        topic.bytes += bytes;
+        topic.deletable_up_to_bytes = topic.deletable_up_to_bytes.max(without_first);
         next = read_manifest(store, folder, topic.manifest_count).await?;
     }
     topic.has_gap = subfolders(store, &folder.to_string()).await?.len() > topic.manifest_count;
@@ -325,6 +337,20 @@ mod tests {
         check_retention(&topic, &retention("10"), WallMillis(16)).unwrap();
         let error = check_retention(&topic, &[], WallMillis(16)).unwrap_err();
         assert!(error.to_string().contains("add --config retention.ms=-1"), "{error}");
+    }
+
+    #[test]
+    fn restore_refuses_a_new_retention_that_would_delete_records_too() {
+        let root = tempfile::tempdir().unwrap();
+        let (_, topic) = block_on_real(stored_topic(root.path()));
+        check_retention(&topic, &retention("20"), WallMillis(25)).unwrap();
+        let error = check_retention(&topic, &retention("20"), WallMillis(26)).unwrap_err();
+        assert!(error.to_string().contains("retention.ms=20 would delete"), "{error}");
+
+        let size = |limit: &str| [("retention.bytes".to_owned(), limit.to_owned())];
+        check_retention(&topic, &size("1"), WallMillis(6)).unwrap();
+        let error = check_retention(&topic, &size("0"), WallMillis(6)).unwrap_err();
+        assert!(error.to_string().contains("add --config retention.bytes=-1"), "{error}");
     }
 
     #[test]
