@@ -1,6 +1,7 @@
 //! `gregor produce`: a console producer that sends one record per line of standard input, or per file.
 
 mod input;
+mod retention;
 mod transactional;
 
 use super::{BootstrapArgs, Intent};
@@ -24,6 +25,7 @@ use client::{
 use collections::SortedMap;
 use input::{InputFormat, InputRecords, LineFormat};
 use protocol::{compression::Compression, ids::PartitionIndex, wording::counted};
+use retention::RetentionCheck;
 use runtime::task::{TerminationSignals, block_on_real};
 use std::{
     path::PathBuf,
@@ -55,6 +57,12 @@ pub struct ProduceArgs {
     /// Format of each line
     #[arg(long, value_name = "FORMAT", default_value = "text")]
     input_format: InputFormat,
+    /// Give the records in JSON the present time, in place of their own timestamps
+    #[arg(long)]
+    reset_timestamps: bool,
+    /// Write records in JSON although the topic's retention would delete them at once
+    #[arg(long)]
+    accept_data_loss: bool,
     /// Key of all records
     #[arg(long, short, value_name = "TEXT", conflicts_with = "key_separator")]
     key: Option<String>,
@@ -166,6 +174,11 @@ impl ProduceArgs {
             let partition = self.partition.map(PartitionIndex);
             session.watch(Dependency::Read(self.topic.clone(), partition), self.check_topic(&session)).await?;
             let encoders = self.load_schemas(&session).await?;
+            let mut retention = None;
+            if self.input_format == InputFormat::Json && !self.accept_data_loss {
+                let loading = Box::pin(RetentionCheck::load(&session, &self.topic, partition));
+                retention = Some(session.watch(Dependency::Brokers, loading).await?);
+            }
             let defaults = ProducerOptions::default();
             let request_bytes = self.max_request_size;
             let options = ProducerOptions {
@@ -183,7 +196,7 @@ impl ProduceArgs {
             let cluster = Cluster::new(ClusterOptions { allow_auto_topic_creation: true, ..session.options() });
             let format = self.line_format(encoders);
             let input = match self.files.is_empty() {
-                true => InputRecords::read(format, request_bytes)?,
+                true => InputRecords::read(format, request_bytes, retention)?,
                 false => InputRecords::of_files(format, self.files.clone(), request_bytes)?,
             };
             let producer = Producer::new(cluster, options);
@@ -280,6 +293,7 @@ impl ProduceArgs {
             key: self.key.clone().map(Into::into),
             key_separator: self.key_separator.clone(),
             is_empty_null: self.tombstone,
+            resets_timestamps: self.reset_timestamps,
             headers: self.headers.clone(),
             encoders,
         }
@@ -295,6 +309,9 @@ impl ProduceArgs {
             InputFormat::Text if self.key_schema.is_some() && !has_keys => {
                 Err(CliError::usage("--key-schema needs keys: add --key-separator, --key or --input-format json"))
             }
+            InputFormat::Text if self.reset_timestamps || self.accept_data_loss => Err(CliError::usage(
+                "--reset-timestamps and --accept-data-loss are only for records in JSON: add --input-format json",
+            )),
             InputFormat::Json | InputFormat::Text => Ok(()),
         }
     }

@@ -4,7 +4,7 @@ use super::{
     TestCluster,
     fixture::expect,
     process::{Process, lines_of},
-    security::{assert_fails_with, ok, wait_for},
+    security::{assert_fails_with, ok, shell, wait_for},
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -161,4 +161,18 @@ fn slow_link_takes_a_follower_out_of_the_isr_and_logs_tell_it() {
     assert!(folded.lines().count() < whole.lines().count() && whole.lines().all(|line| line.contains("__consumer")));
     cluster("logs --regex -i --grep SHRINKS.*topic=orders", "left_isr=\"3\"");
     assert_eq!(cluster("logs --to-time 1h", ""), "");
+}
+
+#[test]
+fn import_refuses_expired_records_until_they_get_a_new_time() {
+    let nodes = start("expired-import", 1, &[]);
+    let import = r#"echo '{"value": "old", "timestamp": 1000}' | gregor produce orders --input-format json"#;
+    // The first record would create the topic, with the broker's retention.
+    expect(shell(&nodes, import).output().unwrap(), 1, "retention.ms=604800000");
+    nodes.ok("topic create orders -p 1 --config retention.ms=1d");
+    assert_fails_with(&nodes, import, "retention.ms=86400000, so it would be deleted at once: add --reset-timestamps");
+
+    ok(&nodes, &format!("{import} --reset-timestamps"));
+    let record = nodes.json("consume orders --from-beginning -n 1");
+    assert!(record["offset"] == 0 && record["timestamp"].as_i64() > Some(1000), "{record}");
 }

@@ -1,5 +1,6 @@
 //! Turns the lines of standard input, or whole files, into records, on a thread of its own.
 
+use super::retention::RetentionCheck;
 use crate::{input_lines, output::CliError};
 use administration::{
     records,
@@ -8,7 +9,8 @@ use administration::{
 use bytes::Bytes;
 use client::{RecordHeader, producer::ProducerRecord};
 use collections::SortedMap;
-use runtime::sync::mpsc;
+use protocol::ids::WallMillis;
+use runtime::{sync::mpsc, time};
 use std::{
     io,
     path::{Path, PathBuf},
@@ -37,6 +39,7 @@ pub struct LineFormat {
     pub key: Option<Bytes>,
     pub key_separator: Option<String>,
     pub is_empty_null: bool,
+    pub resets_timestamps: bool,
     pub headers: Vec<RecordHeader>,
     pub encoders: SortedMap<RecordPart, SchemaEncoder>,
 }
@@ -52,6 +55,7 @@ impl LineFormat {
             }
             let mut record = records::read_json(&line, &self.encoders)?;
             record.headers.extend_from_slice(&self.headers);
+            record.timestamp.take_if(|_| self.resets_timestamps);
             return Ok(Some(record));
         }
 
@@ -129,7 +133,7 @@ pub struct InputRecords {
 
 impl InputRecords {
     /// Starts to read, on a thread that does not delay the exit of the process.
-    pub fn read(format: LineFormat, request_bytes: usize) -> io::Result<Self> {
+    pub fn read(format: LineFormat, request_bytes: usize, mut retention: Option<RetentionCheck>) -> io::Result<Self> {
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD);
         let read = move || {
             let mut lines =
@@ -138,7 +142,13 @@ impl InputRecords {
             for number in 1.. {
                 let Some(line) = lines.next() else { break };
                 let invalid = |why| CliError::new(format!("line {number}: {why}"));
-                let parse = |line| format.record(line)?.map(|record| within(record, request_bytes)).transpose();
+                let mut parse = |line| {
+                    let Some(record) = format.record(line)? else { return Ok(None) };
+                    if let Some(retention) = &mut retention {
+                        retention.admit(&record, WallMillis(time::wall_now()))?;
+                    }
+                    within(record, request_bytes).map(Some)
+                };
                 let record = line.map_err(CliError::from).and_then(|line| parse(line).map_err(invalid));
                 let has_failed = record.is_err();
                 chunk.extend(record.map(|record| Some((number, record?))).transpose());
