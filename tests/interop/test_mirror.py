@@ -217,7 +217,8 @@ def test_records_and_groups_keep_their_offsets_while_both_sides_are_killed(kafka
     kafka.create_topic("state", 2, COMPACTED)
     # The target does not compact, so that it shows everything that was copied.
     copier = mirror("run", "--topic", ".*", "--replicas", "3", "--topic-config", "min.compaction.lag.ms=86400000")
-    promotion = mirror("promote", "--topic", ".*")
+    # The kills make long pauses between the records.
+    promotion = mirror("promote", "--topic", ".*", "--producers-stopped")
 
     with transactions(kafka.bootstrap) as writer:
         wait_until("Kafka compacts", lambda: len(writer.committed) > 2 * len(read(kafka.bootstrap, "state")) > 60)

@@ -89,6 +89,8 @@ impl Operator {
             prefix: MIRROR_PREFIX.to_owned(),
             replicas: spec.topic.replicas,
             configs,
+            // Faults make long pauses between the records, and the operator knows when the workload has ended.
+            are_producers_stopped: true,
             patience: PATIENCE,
             ..MirrorOptions::new(MirrorPurpose::ContinuousCopy, pattern(&spec.topic.name))
         };
@@ -166,7 +168,7 @@ impl Operator {
                     None
                 }
                 // The source's retention has changed, or the clocks differ.
-                MirrorError::LaterStart(..) => {
+                MirrorError::LaterStart(..) | MirrorError::ShorterRetention(..) => {
                     options.accepts_later_start = true;
                     None
                 }

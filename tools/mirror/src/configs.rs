@@ -3,8 +3,7 @@
 use crate::{MirrorOptions, MirrorPurpose};
 use client::admin::ConfigEntry;
 use collections::SortedMap;
-use metadata::config::{ConfigSource, keys::ConfigScope, mirror, topic_keys, values::lookup_key};
-use protocol::ids::WallMillis;
+use metadata::config::{ConfigSource, keys::ConfigScope, mirror, retention::Retention, topic_keys, values::lookup_key};
 
 /// All configs of a topic, as DescribeConfigs returns them.
 pub(crate) type DescribedConfigs = SortedMap<String, ConfigEntry>;
@@ -104,46 +103,8 @@ pub(crate) fn tombstone_lifetime_ms(configs: &DescribedConfigs) -> Option<i64> {
     value(configs, topic_keys::DELETE_RETENTION_MS.name())?.parse().ok()
 }
 
-/// A topic's `retention.ms` and `retention.bytes`, as far as they limit it.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Retention {
-    /// Whether `cleanup.policy` includes `delete`. Otherwise the log start offset cannot move.
-    pub deletes: bool,
-    pub ms: Option<i64>,
-    pub bytes: Option<i64>,
-}
-
-impl Retention {
-    pub fn of(configs: &DescribedConfigs) -> Self {
-        if !value(configs, topic_keys::CLEANUP_POLICY.name()).is_some_and(|policy| policy.contains("delete")) {
-            return Self::default();
-        }
-        let limit = |key: &str| value(configs, key)?.parse::<i64>().ok().filter(|limit| *limit >= 0);
-        Self {
-            deletes: true,
-            ms: limit(topic_keys::RETENTION_MS.name()),
-            bytes: limit(topic_keys::RETENTION_BYTES.name()),
-        }
-    }
-
-    /// Returns the timestamp before which records have expired, if any have.
-    pub fn cutoff(self, now: WallMillis) -> Option<WallMillis> {
-        let cutoff = now.0.saturating_sub(self.ms?);
-        (cutoff > 0).then_some(WallMillis(cutoff))
-    }
-
-    /// Returns whether neither limit of this topic is higher than the source's.
-    pub fn is_within(self, source: Self) -> bool {
-        let is_within = |own: Option<i64>, source: Option<i64>| own.unwrap_or(i64::MAX) <= source.unwrap_or(i64::MAX);
-        is_within(self.ms, source.ms) && is_within(self.bytes, source.bytes)
-    }
-
-    /// Returns whether both topics are limited by size, and this one keeps no less. No lookup then shows which records of
-    /// the source have expired.
-    pub fn shares_size_limit_of(self, source: Self) -> bool {
-        let keeps_as_long = self.ms.unwrap_or(i64::MAX) >= source.ms.unwrap_or(i64::MAX);
-        keeps_as_long && self.bytes.zip(source.bytes).is_some_and(|(own, source)| own >= source)
-    }
+pub(crate) fn retention(configs: &DescribedConfigs) -> Retention {
+    Retention::of(|key| value(configs, key))
 }
 
 #[cfg(test)]
@@ -188,28 +149,6 @@ mod tests {
         );
         assert_eq!(plan.left_out, ["confluent.tier.enable=true"]);
         assert_eq!(plan.not_inherited, ["segment.ms=2000"]);
-    }
-
-    #[test]
-    fn retention_explains_later_start_only_within_limits_of_source() {
-        let source = Retention { deletes: true, ms: Some(100), bytes: Some(50) };
-        assert_eq!(source.cutoff(WallMillis(300)), Some(WallMillis(200)));
-        assert_eq!(source.cutoff(WallMillis(99)), None);
-
-        assert!(source.shares_size_limit_of(source));
-        assert!(!source.shares_size_limit_of(Retention { ms: None, ..source }));
-        assert!(!source.shares_size_limit_of(Retention { bytes: None, ..source }));
-        assert!(!source.shares_size_limit_of(Retention { bytes: Some(51), ..source }));
-        assert!(!Retention::default().shares_size_limit_of(source));
-    }
-
-    #[test]
-    fn retention_is_within_that_of_source_only_if_both_limits_are() {
-        let source = Retention { deletes: true, ms: Some(100), bytes: Some(50) };
-        assert!(source.is_within(source));
-        assert!(source.is_within(Retention::default()));
-        assert!(!Retention { ms: Some(101), ..source }.is_within(source));
-        assert!(!Retention { ms: Some(1), bytes: None, ..source }.is_within(source));
     }
 
     #[test]

@@ -144,6 +144,25 @@ pub enum MirrorError {
     /// This partition of the source has grown during a promotion.
     #[error("{0} is still being written in the source: stop its producers")]
     StillWritten(PartitionName),
+    /// The source's ACLs let this principal write to this topic.
+    #[error(
+        "{1} may still write to {0} in the source, and an idle producer's next record would stay there: take that \
+         permission away, or give --producers-stopped"
+    )]
+    StillWritable(String, String),
+    /// This partition of the source has got records again after a pause of at least this many seconds, and has not been
+    /// silent for much longer now.
+    #[error(
+        "{0} has had pauses of {1} s or more between its records in the source, so a producer may be merely idle: take \
+         away the permission to write there, try again later, or give --producers-stopped"
+    )]
+    MayBeIdle(PartitionName, i64),
+    /// The retention of this mirror deletes records that the source retains, from this offset on.
+    #[error(
+        "the mirror of {0} has a shorter retention than its source, and would delete the records from offset {1} at \
+         once: raise its retention, or give --accept-later-start"
+    )]
+    ShorterRetention(PartitionName, Offset),
     /// The source retains this partition from the first offset on, and its mirror starts at the second.
     #[error(
         "{0} has records from offset {1} in the source, but its mirror starts at {2}: delete the mirror to copy it \

@@ -7,12 +7,16 @@
 //! Kafka has no conditional commit. If a consumer commits and leaves in the moment between the copier's read and its commit,
 //! the group still goes back to its offset in the source.
 
+mod activity;
 mod status;
+
+pub(crate) use activity::GroupActivity;
 
 use crate::{
     ClusterRole::{Source, Target},
     Mirror, MirrorError, MirrorPurpose, PartitionProgress, admin,
     requests::ENTRIES_MAX,
+    round,
 };
 use client::{
     ErrorCode, OffsetAndMetadata, PartitionName,
@@ -34,6 +38,8 @@ struct SourceGroup {
     /// Its name in the source.
     name: String,
     has_members: bool,
+    /// Whether consumers that are no members may still commit offsets.
+    may_be_committing: bool,
     /// Its offsets in the mirrored topics.
     offsets: OffsetMap,
     /// The first of those partitions whose copy has stopped.
@@ -202,10 +208,16 @@ impl Mirror {
                 continue;
             }
 
+            let now = round::now();
+            let activity = GroupActivity::after(self.group_activity.get(group_id), &offsets, has_members, now);
+            let may_be_committing = activity.may_be_committing(now);
+            self.group_activity.insert(group_id.clone(), activity);
+
             let stopped = all_stopped.iter().find(|partition| offsets.contains_key(&partition.source));
             let group = SourceGroup {
                 name: group_id.clone(),
                 has_members,
+                may_be_committing,
                 stopped: stopped.map(|partition| partition.source.clone()),
                 offsets,
                 waiting_topics,

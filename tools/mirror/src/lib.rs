@@ -11,8 +11,8 @@
 //! | `conversion.rs` | The batches that stand for a fetch response |
 //! | `partition.rs` | The state of one partition's copy |
 //! | `copier.rs`, `round.rs`, `requests.rs` | The task that copies the records |
-//! | `groups.rs`, `groups/status.rs` | The offsets of consumer groups, and whether a group is ready to move |
-//! | `promotion.rs`, `promotion/obstacles.rs` | The checks before a mirror becomes an ordinary topic |
+//! | `groups.rs`, `groups/` | The offsets of consumer groups, and whether a group is ready to move |
+//! | `promotion.rs`, `promotion/` | The checks before a mirror becomes an ordinary topic |
 
 mod configs;
 mod conversion;
@@ -61,6 +61,8 @@ pub struct Mirror {
     notes: SortedSet<String>,
     /// The summary of each group's last note, by its name in the target.
     group_summaries: SortedMap<String, String>,
+    /// What each group has last done in the source, by its name there.
+    group_activity: SortedMap<String, groups::GroupActivity>,
     /// The topics without which a one-time copy goes on, each with its first failure.
     blocked_topics: SortedMap<String, MirrorError>,
 }
@@ -90,6 +92,7 @@ impl Mirror {
             listener,
             notes: SortedSet::new(),
             group_summaries: SortedMap::new(),
+            group_activity: SortedMap::new(),
             blocked_topics: SortedMap::new(),
         }
     }

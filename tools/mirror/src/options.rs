@@ -47,6 +47,8 @@ pub struct MirrorOptions {
     pub accepts_missed_tombstones: bool,
     /// Whether a mirror is promoted although it lacks the oldest records that the source retains.
     pub accepts_later_start: bool,
+    /// Whether the operator knows that no producer will write to the source again, although one seems able to.
+    pub are_producers_stopped: bool,
     /// How long a one-time copy or a promotion may make no progress.
     pub patience: Duration,
 }
@@ -68,6 +70,7 @@ impl MirrorOptions {
             accepts_missed_records: false,
             accepts_missed_tombstones: false,
             accepts_later_start: false,
+            are_producers_stopped: false,
             patience: Duration::from_secs(60),
         }
     }

@@ -14,12 +14,12 @@
 
 use crate::{
     ClusterRole, StopReason,
-    configs::Retention,
     conversion::{self, MirrorEnd, MirroredBatches},
     error::is_temporary,
     topics::MirroredTopic,
 };
 use client::{ClientError, PartitionName};
+use metadata::config::retention::Retention;
 use protocol::{
     ids::{MonotonicMillis, Offset, PartitionIndex, TopicPartition, WallMillis},
     messages::fetch_response::PartitionData,

@@ -4,20 +4,21 @@
 //! finishes the other topics if some are blocked, and fails afterwards.
 
 mod obstacles;
+mod producers;
 
 use crate::{
     ClusterRole::{Source, Target},
     Mirror, MirrorError, MirrorOptions, MirrorPurpose, NoteListener, Obstacle, PartitionProgress, STEP_TIMEOUT, admin,
     requests::{self, ENTRIES_MAX, offset_lookup},
     round,
-    topics::{MirroredTopics, TopicSelection, find_topics},
+    topics::{MirroredTopic, MirroredTopics, TopicSelection, find_topics},
 };
 use bytes::Bytes;
 use client::{
     ClientError, Cluster, ErrorCode, IsolationLevel, PartitionName,
     admin::{AlterConfigOp, AlterConfigOps, ConfigResource},
 };
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use metadata::config::mirror;
 use protocol::ids::{BrokerId, Offset, TopicPartition, WallMillis};
 use runtime::{
@@ -37,7 +38,8 @@ type Ends = SortedMap<PartitionName, Offset>;
 impl Mirror {
     /// Copies what the source has now, and promotes the mirrors. Returns their partitions.
     ///
-    /// Unless this is a one-time copy, the source must have no open transaction and get no new record.
+    /// Unless this is a one-time copy, the source must have no open transaction and no idle producer, and get no
+    /// new record.
     ///
     /// # Errors
     /// A check has failed, a partition has stopped, or nothing has advanced for [`MirrorOptions::patience`].
@@ -76,12 +78,23 @@ impl Mirror {
 
         let ends = self.source_ends(IsolationLevel::ReadUncommitted).await?;
         let stable_ends = self.source_ends(IsolationLevel::ReadCommitted).await?;
-        let quiet_until = time::now() + QUIET_TIME;
+        let mut quiet_until = time::now() + QUIET_TIME;
         for name in with_open_transaction(&ends, &stable_ends) {
             if !is_one_time {
                 return Err(MirrorError::OpenTransaction(name.clone()));
             }
             self.note(format!("{name} has an open transaction in the source, at which its copy may end"));
+        }
+
+        if !is_one_time {
+            let silence = Box::pin(self.silence_to_await()).await?;
+            quiet_until = quiet_until.max(time::now() + silence);
+            if silence > QUIET_TIME {
+                self.note(format!(
+                    "waiting {} s, because the source has had pauses between its records",
+                    silence.as_secs()
+                ));
+            }
         }
 
         self.catch_up(&stable_ends).await?;
@@ -95,7 +108,8 @@ impl Mirror {
         if is_one_time {
             self.catch_up(&stable_ends).await?;
             Box::pin(self.note_deleted_records()).await?;
-            return Box::pin(self.check_starts()).await;
+            Box::pin(self.check_starts()).await?;
+            return Box::pin(self.check_retention()).await;
         }
         Box::pin(self.note_deleted_records()).await?;
         Box::pin(self.check_unchanged(&ends)).await
@@ -162,12 +176,55 @@ impl Mirror {
         self.last_of(failures)
     }
 
+    /// Checks that no mirror is about to delete a record that the source retains. Its brokers look only every few minutes.
+    async fn check_retention(&mut self) -> Result<(), MirrorError> {
+        if self.options.accepts_later_start {
+            return Ok(());
+        }
+        let topics = MirroredTopics::clone(&self.topics.borrow());
+        let now = WallMillis(time::wall_now());
+        let mut failures = Vec::new();
+        for topic in topics.values().filter(|topic| !topic.retention.raised_to(topic.source_retention).is_empty()) {
+            let names = Vec::from_iter(topic.indexes().map(|index| topic.name_in(Source, index)));
+            let first_from = async |cutoff: Option<WallMillis>| {
+                let firsts =
+                    Box::pin(requests::first_offsets(&self.source, &names, cutoff.max(self.options.since))).await;
+                firsts.map_err(|error| Source.failed("look up the start offsets", error))
+            };
+            let retained = first_from(topic.source_retention.cutoff(now)).await?;
+            let kept = first_from(topic.retention.cutoff(now)).await?;
+            let sizes = Box::pin(self.mirror_sizes(topic)).await;
+            let is_too_large = |name: &PartitionName| {
+                let size = sizes.get(&topic.name_in(Target, name.partition));
+                let lower_limit =
+                    topic.retention.bytes.filter(|own| topic.source_retention.bytes.is_none_or(|it| *own < it));
+                lower_limit.zip(size).is_some_and(|(limit, size)| *size > limit as u64)
+            };
+            let expiring =
+                retained.into_iter().find(|(name, first)| kept.get(name) > Some(first) || is_too_large(name));
+            failures.extend(expiring.map(|(name, first)| MirrorError::ShorterRetention(name, first)));
+        }
+        self.last_of(failures)
+    }
+
+    /// Returns the size of each partition of a mirror, as far as the target lets the copier describe its logs.
+    async fn mirror_sizes(&self, topic: &MirroredTopic) -> SortedMap<PartitionName, u64> {
+        let names = Vec::from_iter(topic.indexes().map(|index| topic.name_in(Target, index)));
+        let leaders = SortedSet::from_iter(names.iter().filter_map(|name| Some(self.target.leader(name)?.broker)));
+        let mut sizes = SortedMap::new();
+        for leader in leaders {
+            sizes.extend(admin(&self.target).log_sizes(leader, Some(&names)).await.unwrap_or_default());
+        }
+        sizes
+    }
+
     /// Checks that the source has got no new topic, partition or record, and that neither side has lost any.
     #[mutant("mirror-promotes-while-source-grows", ends.get(&name) != Some(&end) => false)]
     async fn check_unchanged(&mut self, ends: &Ends) -> Result<(), MirrorError> {
         self.sync_topics().await?;
         self.catch_up(ends).await?;
         Box::pin(self.check_starts()).await?;
+        Box::pin(self.check_retention()).await?;
         for (name, end) in self.source_ends(IsolationLevel::ReadUncommitted).await? {
             if ends.get(&name) != Some(&end) {
                 return Err(MirrorError::StillWritten(name));

@@ -3,8 +3,7 @@
 
 use crate::{
     ClusterRole::{self, Source, Target},
-    Obstacle, SharedListener, StopReason, admin,
-    configs::Retention,
+    Obstacle, SharedListener, StopReason, admin, configs,
     conversion::{self, MirroredBatches},
     partition::{NextStep, PartitionCopy},
     requests::{self, ENTRIES_MAX, FetchEntry},
@@ -12,6 +11,7 @@ use crate::{
 use bytes::Bytes;
 use client::{ClientError, Cluster, ErrorCode};
 use collections::{SortedMap, SortedSet};
+use metadata::config::retention::Retention;
 use protocol::ids::{BrokerId, LeaderEpoch, MonotonicMillis, Offset, WallMillis};
 use runtime::time;
 use std::{ops::Range, time::Duration};
@@ -311,7 +311,7 @@ impl CopyContext {
                 (_, _, Err(error)) => self.fail(copy, Source, error.clone()),
                 (Ok(offsets), _, _) if offsets.end != copy.end.offset => copy.on_offsets_found(offsets),
                 (Ok(_), Ok(own), Ok(source)) => {
-                    self.follow_log_start(copy, log_start, Retention::of(own), Retention::of(source));
+                    self.follow_log_start(copy, log_start, configs::retention(own), configs::retention(source));
                 }
             }
         }

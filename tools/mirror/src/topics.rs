@@ -8,12 +8,15 @@
 use crate::{
     ClusterRole::{self, Source, Target},
     Mirror, MirrorError, MirrorOptions, MirrorPurpose, STEP_TIMEOUT, admin,
-    configs::{self, ConfigPlan, DescribedConfigs, Retention},
+    configs::{self, ConfigPlan, DescribedConfigs},
     requests::{self, FETCH_VERSION_MIN},
 };
 use client::{ClientError, Cluster, NewTopic, PartitionName};
 use collections::{SortedMap, SortedSet};
-use metadata::config::mirror::{self, MirrorOrigin};
+use metadata::config::{
+    mirror::{self, MirrorOrigin},
+    retention::Retention,
+};
 use protocol::{
     ids::{PartitionIndex, TopicId, TopicPartition, WallMillis},
     messages::FetchRequest,
@@ -90,10 +93,10 @@ impl FoundTopic {
             target_id: self.id,
             origin: MirrorOrigin::parse(configs::value(&self.configs, mirror::KEY)?)?,
             partitions: self.partitions,
-            retention: Retention::of(&self.configs),
+            retention: configs::retention(&self.configs),
             // Without the source's configs, the mirror's are the best guess.
             tombstone_lifetime_ms: self.tombstone_lifetime_ms(options),
-            source_retention: Retention::of(&self.configs),
+            source_retention: configs::retention(&self.configs),
         })
     }
 
@@ -244,7 +247,7 @@ impl Mirror {
             }
             if let Some(source) = sources.found.get(name).filter(|source| source.id == topic.origin.topic_id) {
                 topic.tombstone_lifetime_ms = source.tombstone_lifetime_ms(&self.options);
-                topic.source_retention = Retention::of(&source.configs);
+                topic.source_retention = configs::retention(&source.configs);
                 if source.partitions > topic.partitions {
                     topic.partitions = source.partitions;
                     plan.to_grow.insert(topic.target.to_string(), source.partitions);
@@ -392,7 +395,7 @@ impl Mirror {
             partitions: source.partitions,
             tombstone_lifetime_ms: source.tombstone_lifetime_ms(&self.options),
             retention: Retention::default(),
-            source_retention: Retention::of(&source.configs),
+            source_retention: configs::retention(&source.configs),
         })
     }
 

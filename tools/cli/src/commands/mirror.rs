@@ -69,8 +69,11 @@ enum Command {
         /// Regular expression for the groups whose consumers have moved, and which may be ahead in the target; can be repeated
         #[arg(long, value_name = "REGEX")]
         moved: Vec<String>,
+        /// Go on although the source's ACLs allow writes, or its pauses between records suggest an idle producer
+        #[arg(long)]
+        producers_stopped: bool,
         /// Promote the mirrors as they are, without the source; a transaction may be there only in part
-        #[arg(long, conflicts_with_all = ["from", "from_config", "groups", "moved", "acls"])]
+        #[arg(long, conflicts_with_all = ["from", "from_config", "groups", "moved", "producers_stopped", "acls"])]
         accept_data_loss: bool,
         /// Output format
         #[arg(long, short, value_enum, default_value = "table")]
@@ -209,9 +212,13 @@ impl Command {
                 let options = creation.apply(selection.options(MirrorPurpose::ContinuousCopy, &target)?);
                 run(selection.start(target, options).await?, metrics).await
             }
-            Self::Promote { selection, moved, accept_data_loss: false, output } => {
+            Self::Promote { selection, moved, producers_stopped, accept_data_loss: false, output } => {
                 let moved_groups = NamePatterns::new(&moved).map_err(CliError::usage)?;
-                let options = MirrorOptions { moved_groups, ..selection.options(MirrorPurpose::Promotion, &target)? };
+                let options = MirrorOptions {
+                    moved_groups,
+                    are_producers_stopped: producers_stopped,
+                    ..selection.options(MirrorPurpose::Promotion, &target)?
+                };
                 promote(selection.start(target, options).await?, output).await
             }
             Self::Promote { selection, accept_data_loss: true, output, .. } => {

@@ -217,3 +217,28 @@ fn copy_between_secured_clusters_needs_alter_and_adds_acls() {
     assert!(notes.contains("added 1 ACL") && notes.contains("keeps 6 ACLs"), "{notes}");
     wait_for(&target, &format!("gregor acl list --user bob {AS_ADMIN}"), "READ");
 }
+
+#[test]
+fn promotion_refuses_idle_producer_and_retention_that_would_delete_records() {
+    let source = TestCluster::start("mirror-idle-source", 1);
+    let target = TestCluster::start("mirror-idle-target", 1);
+    source.ok("topic create orders -p 1");
+    // The producer writes every half hour, and has just done so.
+    let records = r#"for age in 3600 1800 0; do echo "{\"value\": 1, \"timestamp\": $(($(date +%s) - age))000}"; done"#;
+    ok(&source, &format!("{records} | gregor produce orders -b $SERVER --input-format json"));
+
+    let selection = format!("-b $SERVER --from {} --topic orders", source.address());
+    let run = format!("exec gregor mirror run {selection} --topic-config retention.ms=45m");
+    let _copier = Process(shell(&target, &run).stderr(Stdio::null()).spawn().unwrap());
+    wait_for(&target, "gregor consume orders -b $SERVER --from-beginning --exit", "1\n1\n1\n");
+
+    let promote = format!("gregor mirror promote {selection}");
+    let errors = errors_of(&target, &promote);
+    assert!(errors.contains("a producer may be merely idle"), "{errors}");
+    let promote = format!("{promote} --producers-stopped");
+    let errors = errors_of(&target, &promote);
+    assert!(errors.contains("has a shorter retention than its source"), "{errors}");
+
+    target.ok("config set retention.ms=7d --topic orders");
+    wait_for(&target, &promote, "promoted 1 topic");
+}

@@ -86,8 +86,11 @@ fn causes_to_wait(group: &SourceGroup, plan: &GroupPlan) -> Vec<String> {
     if let Some(name) = &group.stopped {
         causes.push(format!("the copy of {name} has stopped"));
     }
+    if group.may_be_committing {
+        causes.push("its offsets in the source have yet to stay the same for ten seconds".to_owned());
+    }
     // Running consumers pass the copy all the time, and each change would get a note.
-    if let Some(name) = plan.past_end.as_ref().filter(|_| !group.has_members) {
+    if let Some(name) = plan.past_end.as_ref().filter(|_| !group.has_members && !group.may_be_committing) {
         causes.push(format!("it has read records that {} does not have yet", name.topic));
     }
     causes
@@ -125,6 +128,11 @@ mod tests {
         let past_end = || GroupPlan { past_end: Some(orders()), ..GroupPlan::default() };
         for (group, plan, causes) in [
             (SourceGroup { has_members: true, ..idle() }, past_end(), "it has members in the source"),
+            (
+                SourceGroup { may_be_committing: true, ..idle() },
+                GroupPlan::default(),
+                "its offsets in the source have yet to stay the same for ten seconds",
+            ),
             (idle(), past_end(), "it has read records that orders does not have yet"),
             (SourceGroup { stopped: Some(orders()), ..idle() }, put_off(), "the copy of orders-0 has stopped"),
             (

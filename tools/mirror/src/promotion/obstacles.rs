@@ -27,6 +27,10 @@ impl Mirror {
         self.note_failure(groups);
         let starts = Box::pin(self.check_starts()).await;
         self.note_failure(starts);
+        let retention = Box::pin(self.check_retention()).await;
+        self.note_failure(retention);
+        let idle_producers = Box::pin(self.silence_to_await()).await;
+        self.note_failure(idle_producers.map(drop));
         let producers = Box::pin(self.note_producers()).await;
         self.note_failure(producers);
     }
