@@ -270,6 +270,7 @@ def test_hook_passes_without_cluster_only_if_no_pod_is_removed(gregor, tmp_path,
         ("persistence.size=100GB", "like 100Gi"),
         (r"config.log\.dirs=/tmp", "remove it from config"),
         ("schemaRegistry.enabled=true,sasl.existingSecret=users", "set schemaRegistry.existingSecret"),
+        ("schemaRegistry.enabled=true", "schemaRegistry.noPassword=true"),
     ],
 )
 def test_chart_rejects_mistake(values, advice):

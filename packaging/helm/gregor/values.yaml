@@ -99,8 +99,10 @@ console:
 
 schemaRegistry:
   enabled: false
-  # A Secret with the key `password`, for the user gregor. Required with TLS or SASL.
+  # A Secret with the key `password`, for the user gregor.
   existingSecret: ""
+  # Instead, let every client that reaches the registry change the schemas. Not with TLS or SASL.
+  noPassword: false
 
 networkPolicy:
   # Admits only the cluster's own pods to the ports for brokers and controllers.

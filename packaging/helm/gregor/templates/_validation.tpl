@@ -63,6 +63,9 @@ controllers={{ .Values.controllers }},clusterId={{ include "gregor.clusterId" . 
 {{- if and $isSecured .Values.schemaRegistry.enabled (not .Values.schemaRegistry.existingSecret) -}}
 {{- fail "with TLS or SASL, the schema registry needs a password: set schemaRegistry.existingSecret" -}}
 {{- end -}}
+{{- if and .Values.schemaRegistry.enabled (not .Values.schemaRegistry.existingSecret) (not .Values.schemaRegistry.noPassword) -}}
+{{- fail "every pod could delete the schemas: set schemaRegistry.existingSecret, or schemaRegistry.noPassword=true" -}}
+{{- end -}}
 
 {{- $reserved := list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "broker.rack" "log.dir"
       "controller.quorum.bootstrap.servers" "gregor.http.listener" "gregor.log.format" -}}

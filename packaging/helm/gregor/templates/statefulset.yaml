@@ -133,6 +133,8 @@ spec:
             {{- if .Values.schemaRegistry.enabled }}
             - name: SCHEMA_REGISTRY_PORT
               value: "8081"
+            - name: GREGOR_SCHEMA_REGISTRY_NO_PASSWORD
+              value: {{ .Values.schemaRegistry.noPassword | default false | quote }}
             {{- end }}
             {{- if $hasRegistryPassword }}
             - name: GREGOR_SCHEMA_REGISTRY_PASSWORD_FILE
