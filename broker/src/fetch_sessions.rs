@@ -102,16 +102,17 @@ pub struct LastSent {
     /// The start of the offloaded records that a follower was told of.
     pub offloaded_start: Option<Offset>,
     /// Whether a follower was told that the leader has yet to read the object store. It must learn when that ends.
-    pub awaits_store: bool,
+    pub is_store_unread: bool,
     /// Whether the response carries more than these offsets: records, a diverging epoch, a preferred read replica or a
     /// request to sync.
     pub has_more: bool,
 }
 
 impl LastSent {
-    /// Returns the high watermark and both start offsets.
-    fn offsets(self) -> [Offset; 3] {
-        [self.high_watermark, self.log_start_offset, self.offloaded_start.unwrap_or(self.log_start_offset)]
+    /// Returns the high watermark and both start offsets, or `None` if the next response must include the partition anyway.
+    fn offsets(self) -> Option<[Offset; 3]> {
+        let offloaded_start = self.offloaded_start.unwrap_or(self.log_start_offset);
+        (!self.is_store_unread).then_some([self.high_watermark, self.log_start_offset, offloaded_start])
     }
 }
 
@@ -267,15 +268,15 @@ impl Session {
             cached.last_sent = None;
             return true;
         };
-        let current = Some(sent.offsets());
+        let current = sent.offsets();
         let is_behind = cached.params.high_watermark < high_watermark.0
             || is_follower && cached.params.log_start_offset < log_start_offset.0;
         let changed = cached.last_sent != current;
-        cached.last_sent = current.filter(|_| !sent.awaits_store);
+        cached.last_sent = current;
         if has_more {
             self.move_to_end(tp);
         }
-        has_more || changed || is_behind
+        has_more || changed || is_behind || sent.is_store_unread
     }
 }
 
@@ -397,7 +398,7 @@ impl FetchSessionCache {
             next_position: 0,
         };
         for (tp, params, last_sent) in params {
-            let last_sent = last_sent.ok().map(LastSent::offsets);
+            let last_sent = last_sent.ok().and_then(LastSent::offsets);
             session.put(tp, params, last_sent);
         }
         let size = session.positions.len();
@@ -501,9 +502,9 @@ impl FetchSessionCache {
         }
     }
 
-    /// Removes a follower's sessions except the most recently used: a follower has one fetcher per leader, and abandons
-    /// a session when a connection fails. The most recent one may be live, because an abandoned request also creates a
-    /// session when its wait ends.
+    /// Removes a follower's sessions except the most recently used: a follower abandons a session when a connection
+    /// fails. The most recent one may be live, because a follower can have a second fetcher, and an abandoned request also
+    /// creates a session when its wait ends. A fetcher that loses its session opens another.
     fn remove_abandoned(&mut self, follower: &SessionOwner) {
         let owned = self.sessions.iter().filter(|(_, session)| session.owner == *follower);
         let mut owned: Vec<_> = owned.map(|(id, session)| (session.last_used, *id)).collect();

@@ -362,7 +362,8 @@ mod tests {
 
             cache.announced.store(image.offset().0, Ordering::Release);
             let first = FetcherCommand::Stop { partition: partition.id() };
-            let second = FetcherCommand::Follow { partition, leader: BrokerId(1), leader_epoch: LeaderEpoch(0) };
+            let second =
+                FetcherCommand::Follow { partition, leader: BrokerId(1), leader_epoch: LeaderEpoch(0), syncs: false };
             assert!(commands.send(first).is_ok() && commands.send(second).is_ok());
             time::sleep(PUBLICATION_WAIT_MAX / 4).await;
             assert_eq!(Arc::strong_count(&context), without_fetcher);

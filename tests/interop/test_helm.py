@@ -292,7 +292,7 @@ def test_release_loses_no_record_in_rolling_update(kubelet, work, check):
 
     with check("each broker has its pod's node as its machine"):
         machines = {address["machine"] for address in json.loads(first.shell("gregor doctor -o json"))["addresses"]}
-        assert machines - {None} == {pod.spec["nodeName"] for pod in brokers(kubelet)}
+        assert machines - {None} == {"node/" + pod.spec["nodeName"] for pod in brokers(kubelet)}
 
     with check("a user needs ACLs"):
         first.shell("gregor topic create orders --partitions 6")

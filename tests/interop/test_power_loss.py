@@ -92,11 +92,11 @@ class Machine:
         self.mount()
 
     def journals(self):
-        return list(self.root.glob("cluster/node-*/data/journal"))
+        return list(self.root.glob("cluster/node-*/data/gregor-journal"))
 
     def lose_power_during_replay(self):
         """Returns whether a node had read its journal, and had to replay it again."""
-        journal = self.root / "cluster/node-1/data/journal"
+        journal = self.root / "cluster/node-1/data/gregor-journal"
         had_journal = journal.exists()
         self.start()
         first = psutil.Process(self.processes[1].pid)

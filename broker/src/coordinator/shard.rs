@@ -546,6 +546,7 @@ fn error_code_for(rejection: AppendRejection) -> ErrorCode {
         | AppendRejection::EndNotCommitted
         | AppendRejection::StartUnknown
         | AppendRejection::BehindStore
+        | AppendRejection::ReadingStore
         | AppendRejection::TooManyProducers { .. } => ErrorCode::CoordinatorNotAvailable,
         // The client retries with the same coordinator, which verifies the transaction again.
         AppendRejection::Unverified | AppendRejection::Stalled => ErrorCode::CoordinatorLoadInProgress,

@@ -28,7 +28,7 @@ fn no_records(high_watermark: i64) -> Result<LastSent, ErrorCode> {
         high_watermark: Offset(high_watermark),
         log_start_offset: Offset(0),
         offloaded_start: None,
-        awaits_store: false,
+        is_store_unread: false,
         has_more: false,
     })
 }

@@ -36,6 +36,10 @@ impl BrokerLookup for PartitionBrokers<'_> {
         self.image.is_active(broker_id)
     }
 
+    fn is_eligible_leader(&self, broker_id: BrokerId) -> bool {
+        self.image.get().partition(self.partition).is_some_and(|state| state.elr.contains(&broker_id))
+    }
+
     fn has_offline_replica(&self, broker_id: BrokerId) -> bool {
         self.image.has_offline_replica(self.partition, broker_id)
     }

@@ -34,6 +34,9 @@ pub trait BrokerLookup {
     /// Returns whether the broker is registered, unfenced and not in controlled shutdown.
     fn is_active(&self, broker_id: BrokerId) -> bool;
 
+    /// Returns whether the broker is in the ELR of this partition, and so can be elected before it fetches again.
+    fn is_eligible_leader(&self, broker_id: BrokerId) -> bool;
+
     /// Returns whether the broker's replica of this partition is in a log directory that has failed or is gone.
     fn has_offline_replica(&self, broker_id: BrokerId) -> bool;
 
@@ -336,10 +339,12 @@ impl FollowerProgress {
 
     /// Returns the lowest log start offset of the leader and its followers on active brokers
     /// (`Partition.lowWatermarkIfLeader`). Unlike Kafka, it ignores a follower in controlled shutdown as well as a
-    /// fenced one, so that a rolling restart does not make DeleteRecords time out.
+    /// fenced one, so that a rolling restart does not make DeleteRecords time out. It does wait for one in the ELR, whose
+    /// election would bring the records back.
     #[mutant("deleted-on-the-leader", starts.fold(log_start_offset, Offset::min) => log_start_offset)]
     pub fn low_watermark(&self, log_start_offset: Offset, brokers: &impl BrokerLookup) -> Offset {
-        let live = self.followers.iter().filter(|follower| brokers.is_active(follower.broker_id));
+        let counts = |id| brokers.is_active(id) || brokers.is_eligible_leader(id);
+        let live = self.followers.iter().filter(|follower| counts(follower.broker_id));
         let starts =
             live.map(|follower| follower.progress.map_or(Offset::UNKNOWN, |progress| progress.log_start_offset));
         starts.fold(log_start_offset, Offset::min)

@@ -12,13 +12,16 @@ use runtime::mutant;
 use storage::placeholder::{LogAbsence, Placeholder};
 
 /// Returns the marker for a new log of the `local` broker, or `None` if the log replaces none that may have records.
+/// `had_log` says that a checkpoint of the broker has the log.
 #[mutant("only-replica-restarts-empty", state.leader.is_some() => state.leader.is_some() || state.replicas.len() == 1)]
-pub fn for_new_log(image: &Image, state: &PartitionImage, local: BrokerId) -> Option<Placeholder> {
+pub fn for_new_log(image: &Image, state: &PartitionImage, local: BrokerId, had_log: bool) -> Option<Placeholder> {
     if state.leader.is_some() {
         return None;
     }
     let absence = if image.is_online(state, local) {
-        may_have_had_log(image, state, local).then_some(LogAbsence::RemovedLog)?
+        let is_in_doubt = !had_log && state.last_known_elr.contains(&local);
+        let absence = if is_in_doubt { LogAbsence::UnknownLog } else { LogAbsence::RemovedLog };
+        may_have_had_log(image, state, local).then_some(absence)?
     } else {
         (state.directory_of(local) != DirectoryId::LOST).then_some(LogAbsence::MissingDirectory)?
     };

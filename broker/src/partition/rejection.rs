@@ -67,6 +67,9 @@ pub enum AppendRejection {
     /// (`KAFKA_STORAGE_ERROR`).
     #[error("the object store may have records that the log lacks: run `gregor doctor`")]
     BehindStore,
+    /// The leader is about to find that out, so a produce waits (`KAFKA_STORAGE_ERROR`).
+    #[error("the leader is comparing its log with the object store")]
+    ReadingStore,
 }
 
 impl AppendRejection {
@@ -75,7 +78,9 @@ impl AppendRejection {
         match self {
             Self::NotLeader => ErrorCode::NotLeaderOrFollower,
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
-            Self::Offline | Self::Frozen | Self::Stalled | Self::BehindStore => ErrorCode::KafkaStorageError,
+            Self::Offline | Self::Frozen | Self::Stalled | Self::BehindStore | Self::ReadingStore => {
+                ErrorCode::KafkaStorageError
+            }
             Self::TooManyProducers { .. } => ErrorCode::PolicyViolation,
             Self::Unverified => ErrorCode::InvalidTxnState,
             Self::Mirror | Self::NotMirror => ErrorCode::PolicyViolation,

@@ -22,6 +22,7 @@ pub(super) struct RemoteSessionId {
 
 pub(super) struct RemoteSession {
     pub id: RemoteSessionId,
+    pub started_at: runtime::time::Instant,
     /// `None` until the manifest has been read.
     pub loaded: Option<LoadedTier>,
     /// Whether the replica must not lead yet. It may lack committed records that the store has.
@@ -59,6 +60,7 @@ impl RemoteSession {
     pub fn new(id: RemoteSessionId, holds_election: bool, wake_task: Arc<Notify>, stop_task: ShutdownTrigger) -> Self {
         Self {
             id,
+            started_at: runtime::time::now(),
             loaded: None,
             holds_election,
             conflict: None,

@@ -1,4 +1,4 @@
-//! Pure. When a log directory syncs records for which no producer waits.
+//! When a log directory syncs records for which no producer waits.
 //!
 //! A write with `acks=1` is acknowledged at once, and only its consumers wait for its sync. Under load those syncs start
 //! at common times, a little apart, so that one round of the journal serves many writes. The first after a pause starts at

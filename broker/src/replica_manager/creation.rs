@@ -20,7 +20,7 @@ use crate::partition::context::DirAssignment;
 use crate::partition::placeholder;
 use collections::SortedMap;
 use metadata::image::{Image, PartitionImage};
-use protocol::ids::{BrokerId, DirectoryId, LeaderEpoch, PartitionEpoch, TopicPartition};
+use protocol::ids::{BrokerId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch, TopicPartition};
 use runtime::disk::{Disk, DiskWork, OpenMode};
 use runtime::{mutant, reachable, task, time};
 use std::sync::Arc;
@@ -271,6 +271,15 @@ impl ReplicaManager {
         }
         let disk = &self.directories[dir_index].disk;
         let config = log_config(&self.topic_configs.get(&image, topic));
+        let earlier = if is_new {
+            None
+        } else {
+            self.directories[dir_index].checkpoints.lock().await.start_of_removed_log(topic, tp)
+        };
+        if earlier.is_some() && is_broken_link(disk, name) {
+            let reason = "it is a symbolic link to a directory that is missing".to_owned();
+            return Err(LogError::Malformed { path: name.to_owned(), reason });
+        }
         let permit = self.directories[dir_index].creations.acquire().await;
         // The checkpoint entries of a log that could not be opened remain valid while that log exists.
         let cleared = if has_log(disk, name).await {
@@ -278,17 +287,24 @@ impl ReplicaManager {
         } else {
             self.remove_checkpoints(dir_index, topic, tp.partition).await
         };
-        let placeholder = state.and_then(|state| placeholder::for_new_log(&image, state, local));
+        let placeholder = state.and_then(|state| placeholder::for_new_log(&image, state, local, earlier.is_some()));
         if placeholder.is_some() {
             tracing::warn!(
                 partition = %tp, %topic,
                 "log of this replica is missing and the partition has no leader: creating an empty placeholder"
             );
         }
-        let created = match cleared {
-            Ok(()) => Log::create_with(disk, name, tp, config, placeholder, wall_now()).await,
-            Err(error) => Err(error),
+        // The placeholder keeps the checkpoint's entry alive, so that deleted records do not return with the log.
+        let start = earlier.filter(|start| placeholder.is_some() && *start > Offset::ZERO);
+        let created = async {
+            cleared?;
+            let mut log = Log::create_with(disk, name, tp, config, placeholder, wall_now()).await?;
+            if let Some(start) = start {
+                log.truncate_fully_and_start_at(start)?.await?;
+            }
+            Ok(log)
         };
+        let created: Result<Log, LogError> = created.await;
         drop(permit);
         match created {
             Ok(log) => Ok(Some((log, dir_index))),
@@ -464,6 +480,10 @@ fn replica_to_start_empty(image: &Image, state: &PartitionImage) -> Option<Broke
 /// its first leader, or has this replica in its ISR although the replica has never fetched.
 fn is_new_partition(state: &PartitionImage, local: BrokerId) -> bool {
     state.leader_epoch == LeaderEpoch(0) || state.isr.contains(&local) && state.leader != Some(local)
+}
+
+fn is_broken_link(disk: &Disk, name: &str) -> bool {
+    !disk.exists(name) && disk.list("").is_ok_and(|entries| entries.iter().any(|entry| entry.name == name))
 }
 
 /// Returns the total size of the files in a directory, in bytes.

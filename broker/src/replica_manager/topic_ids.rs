@@ -10,7 +10,7 @@
 use super::{Checkpoints, ReplicaManager};
 use crate::partition::Partition;
 use collections::SortedMap;
-use protocol::ids::TopicId;
+use protocol::ids::{Offset, TopicId, TopicPartition};
 use protocol::record_batch::crc32c;
 use runtime::disk::Disk;
 use std::io::ErrorKind;
@@ -56,6 +56,14 @@ pub(super) async fn restore(disk: &Disk, topic_ids: &TopicIds) -> Result<(), Log
 }
 
 impl Checkpoints {
+    /// Returns the start of a log that the directory had, and that the broker did not open. Returns zero for a log whose
+    /// first records are offloaded, because its manifest has the start.
+    pub(super) fn start_of_removed_log(&self, topic: &str, tp: TopicPartition) -> Option<Offset> {
+        let had_log = self.topic_ids.get(&Log::directory_name(topic, tp.partition)) == Some(&tp.topic_id);
+        let is_offloaded = self.log_starts.offloaded_start(topic, tp.partition).is_some();
+        had_log.then(|| self.log_starts.get(topic, tp.partition).filter(|_| !is_offloaded).unwrap_or_default())
+    }
+
     /// Returns whether the topic id of a replica is checkpointed.
     pub(super) fn has_topic_id(&self, partition: &Partition) -> bool {
         self.topic_ids.get(&partition.directory_name()) == Some(&partition.id().topic_id)

@@ -391,7 +391,7 @@ impl Fetcher {
         let truncated = match truncation::on_out_of_range(sent.fetch_offset, start, end) {
             Truncation::None if has_corrupt_epoch => replica.discard_last_epoch(sent),
             Truncation::None => return Err(ErrorCode::OffsetOutOfRange),
-            truncation => replica.truncate(sent, |_| (truncation, reason)),
+            truncation => replica.truncate(sent, StrayKind::OnlyCopy, |_| (truncation, reason)),
         };
         truncated.map(drop).map_err(|error| error.error_code())
     }
@@ -448,7 +448,7 @@ async fn restart_at_batch(
 ) -> Result<ReplicationResult, ErrorCode> {
     reachable!("an empty log restarts at the batch that contains the leader's log start offset");
     let restart = (Truncation::RestartAt(base_offset), TruncationReason::StartInsideBatch);
-    let restarted = partition.lock().map_err(storage_error)?.truncate(sent, |_| restart);
+    let restarted = partition.lock().map_err(storage_error)?.truncate(sent, StrayKind::OnlyCopy, |_| restart);
     let restarted = restarted.map_err(|error| error.error_code())?;
     if let Some(settled) = restarted.pending_sync {
         // A failed sync takes the replica offline, and the append below then fails.

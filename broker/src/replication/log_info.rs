@@ -104,7 +104,10 @@ fn log_info(tp: TopicPartition, state: &PartitionImage, replica: &Replica) -> Re
     let is_corrupt = match state.leader {
         Some(_) => replica.is_damaged(),
         // Missing first segments do not change where a log ends, so they must not delay an election.
-        None => replica.log().is_damaged_after_start() || absence == Some(LogAbsence::RemovedLog),
+        None => {
+            replica.log().is_damaged_after_start()
+                || matches!(absence, Some(LogAbsence::RemovedLog | LogAbsence::UnknownLog))
+        }
     };
     let mut extent = replica.extent();
     if state.leader.is_some()
@@ -112,7 +115,9 @@ fn log_info(tp: TopicPartition, state: &PartitionImage, replica: &Replica) -> Re
     {
         extent.epochs = vec![(epoch, extent.end)];
     }
-    ReplicaLogInfo { log: Some(extent), is_corrupt, is_placeholder: absence.is_some(), ..empty_info(tp, state) }
+    // A log that may never have existed is not awaited, and counts as damaged.
+    let is_placeholder = absence.is_some_and(|absence| absence != LogAbsence::UnknownLog);
+    ReplicaLogInfo { log: Some(extent), is_corrupt, is_placeholder, ..empty_info(tp, state) }
 }
 
 fn empty_info(partition: TopicPartition, state: &PartitionImage) -> ReplicaLogInfo {

@@ -13,7 +13,8 @@
 //!   which *retires* it. A failed sync retires nothing.
 //! - **The journal is optional.** It is created at the first need. While it is missing or full, and for a large write, a log
 //!   syncs its own segment. Only a failure other than a full disk fails the log directory.
-//! - **It keeps no records of a deleted log**, because it is removed soon after such a deletion, and at a clean shutdown.
+//! - **It does not keep the records of a deleted segment.** Unless later rounds overwrite them within a minute, the file is
+//!   removed, and created again at the next need. A clean shutdown removes it too.
 
 pub mod format;
 mod replay;
@@ -33,7 +34,7 @@ use runtime::{mutant, reachable, sometimes, task};
 use std::{mem, sync::Arc, time::Duration};
 
 /// The name of the file in its log directory.
-pub const JOURNAL: &str = "journal";
+pub const JOURNAL: &str = "gregor-journal";
 /// The size of the file. The blocks that a replay allocates fit into the space that the log directory reserves.
 const FILE_BYTES: u64 = 16 << 20;
 /// A simulated journal is small, so that a short run fills it many times.
@@ -43,8 +44,11 @@ pub(crate) const ENTRY_BYTES_MAX: u64 = 256 << 10;
 /// The file is filled in pieces of this size. The kernel caches a larger piece as one unit, and would write all of it for
 /// each round.
 const FILL_BYTES: usize = format::BLOCK_BYTES;
-/// The pause after a failed creation, and between two removals for deleted logs.
+/// The pause after a failed creation.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// How long the records of a deleted segment may wait to be overwritten.
+const DISCARD_DELAY: Duration = Duration::from_secs(60);
+const SIMULATED_DISCARD_DELAY: Duration = Duration::from_secs(3);
 
 /// The journal of one log directory.
 pub struct Journal {
@@ -69,11 +73,19 @@ struct JournalState {
     unretired: SortedMap<JournalTag, TaggedSegment>,
     /// The earliest time for the next creation.
     create_at: Option<Instant>,
-    /// Whether a log with entries was deleted or quarantined: since the last retirement, and since the file's creation.
+    /// Whether `unretired` may keep the file of a deleted log open.
     holds_discarded_files: bool,
-    holds_discarded_records: bool,
-    /// The earliest time for the next removal of the file because of such a log.
-    remove_at: Option<Instant>,
+    discarded: Option<DiscardedRecords>,
+}
+
+/// Records of deleted segments that the file may have.
+#[derive(Clone, Copy)]
+struct DiscardedRecords {
+    /// When the file is removed, unless the rounds below `first_end` are overwritten by then.
+    remove_at: Instant,
+    /// The ends of the ring at the first and at the last deletion.
+    first_end: u64,
+    last_end: u64,
 }
 
 #[derive(Clone, Default)]
@@ -100,6 +112,13 @@ pub(crate) struct TaggedSegment {
 struct WaitingSync {
     segment: TaggedSegment,
     done: oneshot::Sender<Result<(), LogError>>,
+}
+
+impl DiscardedRecords {
+    fn below(end: u64) -> Self {
+        let delay = if runtime::observe::is_simulated() { SIMULATED_DISCARD_DELAY } else { DISCARD_DELAY };
+        Self { remove_at: time::now() + delay, first_end: end, last_end: end }
+    }
 }
 
 impl Journal {
@@ -162,22 +181,25 @@ impl Journal {
         drop(forgotten);
     }
 
-    /// Notes that a log which has used the journal was deleted or quarantined.
-    pub(crate) fn on_log_discarded(&self) {
-        let mut state = self.state.lock();
-        state.holds_discarded_files = true;
-        state.holds_discarded_records = true;
+    /// Notes that a log which has used the journal has deleted a segment, or was deleted or quarantined as a whole.
+    pub(crate) fn on_discarded(&self, is_whole_log: bool) {
+        let state = &mut *self.state.lock();
+        let Some(end) = state.file.as_ref().map(|(_, ring)| ring.written_to()) else { return };
+        state.holds_discarded_files |= is_whole_log;
+        state.discarded.get_or_insert_with(|| DiscardedRecords::below(end)).last_end = end;
     }
 
-    /// Lets go of the files and the records of deleted logs. Call it about every second.
+    /// Lets go of the files of deleted logs, and of the records of deleted segments. Call it about every second.
     pub async fn drop_discarded(&self) {
-        let now = time::now();
         let (retires, removes) = {
             let state = &mut *self.state.lock();
-            let removes = state.holds_discarded_records && state.remove_at.is_none_or(|at| now >= at);
-            if removes {
-                state.holds_discarded_records = false;
-                state.remove_at = Some(now + RETRY_PAUSE);
+            let mut removes = false;
+            if let Some(due) = state.discarded.take_if(|discarded| time::now() >= discarded.remove_at)
+                && let Some((_, ring)) = &state.file
+            {
+                removes = !ring.has_overwritten(due.first_end);
+                let has_more = !removes && !ring.has_overwritten(due.last_end);
+                state.discarded = has_more.then(|| DiscardedRecords::below(due.last_end));
             }
             (mem::take(&mut state.holds_discarded_files), removes)
         };
@@ -227,7 +249,7 @@ impl Journal {
         let disk = self.disk.clone();
         let fill = move || {
             if !directory::has_room(&disk, size) {
-                return Err(std::io::ErrorKind::StorageFull.into());
+                return Err(std::io::Error::new(std::io::ErrorKind::StorageFull, "no storage space"));
             }
             let file = disk.open(JOURNAL, OpenMode::CreateNew)?;
             for _ in 0..size / FILL_BYTES as u64 {
@@ -365,7 +387,9 @@ impl Journal {
         if file.is_some() {
             crate::recovery::remove_if_present(&self.disk, JOURNAL).inspect_err(|error| self.fail(error))?;
         }
-        self.state.lock().phase = next;
+        let state = &mut *self.state.lock();
+        state.phase = next;
+        state.discarded = None;
         Ok(())
     }
 

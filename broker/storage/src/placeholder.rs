@@ -15,6 +15,8 @@ pub enum LogAbsence {
     MissingDirectory,
     /// It is not in the log directory to which the metadata assigns it.
     RemovedLog,
+    /// The same, but nothing shows that it has existed: the broker may have crashed before it created the log.
+    UnknownLog,
 }
 
 /// Why and when a placeholder was created.
@@ -32,6 +34,7 @@ impl Placeholder {
         match self.absence {
             LogAbsence::MissingDirectory => format!("{leader_epoch} missing-directory\n"),
             LogAbsence::RemovedLog => format!("{leader_epoch} removed-log\n"),
+            LogAbsence::UnknownLog => format!("{leader_epoch} unknown-log\n"),
         }
     }
 
@@ -40,6 +43,7 @@ impl Placeholder {
         let absence = match absence {
             "missing-directory\n" => LogAbsence::MissingDirectory,
             "removed-log\n" => LogAbsence::RemovedLog,
+            "unknown-log\n" => LogAbsence::UnknownLog,
             _ => return None,
         };
         Some(Self { leader_epoch: Some(LeaderEpoch(leader_epoch.parse().ok()?)), absence })
@@ -68,9 +72,11 @@ mod tests {
     /// Later versions must understand these lines.
     #[test]
     fn placeholder_keeps_its_format() {
-        for (line, absence) in
-            [("7 missing-directory\n", LogAbsence::MissingDirectory), ("7 removed-log\n", LogAbsence::RemovedLog)]
-        {
+        for (line, absence) in [
+            ("7 missing-directory\n", LogAbsence::MissingDirectory),
+            ("7 removed-log\n", LogAbsence::RemovedLog),
+            ("7 unknown-log\n", LogAbsence::UnknownLog),
+        ] {
             let placeholder = Placeholder { leader_epoch: Some(LeaderEpoch(7)), absence };
             assert_eq!(placeholder.encode(), line);
             assert_eq!(Placeholder::decode(line.as_bytes()), Some(placeholder));

@@ -170,7 +170,7 @@ pub(crate) async fn open(
         move || load(|| LogLoader::new((&task_disk, &name), partition, &config, (recovery, log_start_offset), now));
     // Loading is I/O-heavy, so it runs on a blocking thread. A panic there must not take the log directory offline.
     let failed = |error: io::Error| LogError::Malformed { path: directory.to_owned(), reason: error.to_string() };
-    let LoadedLog { log, dir_changed, torn, torn_from, has_lost_start, was_unrecovered } =
+    let LoadedLog { log, dir_changed, torn, torn_from, has_lost_start, was_unrecovered, was_journaled } =
         runtime::task::blocking(loading).await.map_err(failed)??;
 
     // A crashed process may have created or deleted files without an fsync of the directory. A power loss could then
@@ -208,12 +208,24 @@ pub(crate) async fn open(
         log.store_epochs();
         log.sync_epochs().await.or_else(|error| if log.is_offline() { Err(error) } else { Ok(()) })?;
     }
+    // The recovery point that the replay has raised also vouches for the leader epochs, of which some may be rebuilt.
+    let is_replay_complete = was_journaled
+        && !log.is_damaged()
+        && log
+            .sync_epochs()
+            .await
+            .map(|()| true)
+            .or_else(|error| if log.is_offline() { Err(error) } else { Ok(false) })?;
     runtime::sometimes!(truncated_bytes > 0, "log recovery truncated a torn tail");
     runtime::sometimes!(log.is_damaged(), "log recovery found damage");
     if let Some(from) = torn_from {
         log.emit(|| LogEvent::TailVerified { partition, from });
     }
     emit_opened(&log, truncated_bytes);
+    if is_replay_complete {
+        // The replay has also synced a round whose end the crashed process did not see.
+        log.emit(|| LogEvent::Synced { partition, up_to: log.recovery_point() });
+    }
     Ok(log)
 }
 
@@ -385,6 +397,8 @@ struct LoadedLog {
     dir_changed: bool,
     torn: Vec<(Offset, u64)>,
     torn_from: Option<Offset>,
+    /// Whether the journal may have had entries of the log.
+    was_journaled: bool,
 }
 
 impl LogLoader {
@@ -465,8 +479,17 @@ impl LogLoader {
         let mut log = self.take_log(&stored.unwrap_or_default(), trust);
         self.restore_derived_state(&mut log, scans_all, trust)?;
         let was_unrecovered = self.has(Marker::Unrecovered) && !log.is_read_only;
+        let was_journaled = self.markers.iter().any(|marker| matches!(marker, Marker::Journal(_)));
         let Self { dir_changed, torn, .. } = self;
-        Ok(LoadedLog { log, dir_changed, torn, torn_from: trust.torn_from(), has_lost_start, was_unrecovered })
+        Ok(LoadedLog {
+            log,
+            dir_changed,
+            torn,
+            torn_from: trust.torn_from(),
+            has_lost_start,
+            was_unrecovered,
+            was_journaled,
+        })
     }
 
     /// Moves the segments into a log that has no producer state yet.

@@ -22,7 +22,7 @@ fn kafka_topics_creates_lists_describes_and_deletes() {
             .with_client_software_version(text("4.3.1"));
         let versions = connection.call_at(4, &software).await.unwrap();
         assert_eq!(versions.error_code, 0);
-        assert_eq!(versions.finalized_features[0].name, text("metadata.version"));
+        assert!(versions.finalized_features.iter().any(|feature| feature.name == text("metadata.version")));
 
         let described = connection.call_at(2, &DescribeClusterRequest::default()).await.unwrap();
         let brokers: Vec<_> = described.brokers.iter().map(|broker| (broker.broker_id.0, broker.port)).collect();

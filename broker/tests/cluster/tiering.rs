@@ -500,6 +500,23 @@ fn restored_leader_and_its_successor_refuse_writes_while_the_store_is_out_of_rea
 }
 
 #[test]
+fn write_waits_while_restarted_leader_reads_the_store() {
+    run(39, || async {
+        let mut orders = Offloaded::start().await;
+        let first_leader = leader(&orders.to_leader, "orders", 0).await;
+        orders.cluster.back_up().await;
+        let connection = orders.cluster.connect_when_ready().await;
+        let mut result = ErrorCode::NotLeaderOrFollower;
+        while result != ErrorCode::None {
+            assert_ne!(result, ErrorCode::KafkaStorageError);
+            let elected = Some(leader(&connection, "orders", 0).await).filter(|id| *id > 0);
+            orders.to_leader = Cluster::connect(elected.unwrap_or(first_leader)).await;
+            result = orders.write("d").await;
+        }
+    });
+}
+
+#[test]
 fn followers_of_idle_partition_learn_that_their_leader_has_read_the_store() {
     run(37, || async {
         let mut orders = Offloaded::start().await;
@@ -508,6 +525,7 @@ fn followers_of_idle_partition_learn_that_their_leader_has_read_the_store() {
         orders.reconnect().await;
         let first_leader = leader(&orders.to_leader, "orders", 0).await;
         remove_fault(orders.cluster.host(first_leader), StoreFault::Outage);
+        eventually("the leader to read the store", async || orders.offset(LATEST_TIERED).await == (0, 2)).await;
         time::sleep(Duration::from_secs(10)).await;
 
         orders.fail_over().await;
@@ -523,7 +541,9 @@ fn operator_ends_wait_for_the_store_after_all_replicas_have_crashed() {
         (1..=3).for_each(|id| orders.cluster.power_off(id));
         time::sleep(Duration::from_millis(100)).await;
         (1..=3).for_each(|id| orders.cluster.boot(id));
-        orders.reconnect().await;
+        time::sleep(Duration::from_secs(15)).await;
+        let elected = leader(&orders.cluster.connect_when_ready().await, "orders", 0).await;
+        orders.to_leader = Cluster::connect(elected).await;
         assert_ne!(orders.write("d").await, ErrorCode::None);
 
         orders.set_on_brokers(WRITE_WITHOUT_STORE, Some("true")).await;
@@ -542,6 +562,7 @@ fn records_at_offsets_of_the_store_are_quarantined_when_it_is_taken_over() {
         orders.break_store(StoreFault::Outage);
         orders.reconnect().await;
         orders.set_on_brokers(WRITE_WITHOUT_STORE, Some("true")).await;
+        eventually("a write without the store", async || orders.write("early").await == ErrorCode::None).await;
         // The log gets longer than the manifest.
         for _ in 0..10 {
             assert_eq!(orders.write("early").await, ErrorCode::None);
@@ -742,6 +763,8 @@ fn partition_without_records_fails_over_while_store_is_down() {
     run(12, || async {
         let mut orders = Offloaded::start().await;
         create_topic(&orders.to_leader, "empty", 1, 3, &[TIERED]).await;
+        // A replica that learns of the topic only with its own election cannot tell it from one whose log is missing.
+        time::sleep(Duration::from_secs(1)).await;
         let old = leader(&orders.to_leader, "empty", 0).await;
         orders.break_store(StoreFault::Outage);
         orders.cluster.stop(old).await;

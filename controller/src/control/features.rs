@@ -318,6 +318,7 @@ mod tests {
             level(METADATA_VERSION, 30),
             level(TRANSACTION_VERSION, 0),
             level(SHARE_VERSION, 0),
+            level(JOURNAL_VERSION, 0),
         ];
         fixture.decide(Bootstrap);
         assert_eq!(fixture.image.features.iter().collect::<Vec<_>>(), [(KRAFT_VERSION, 1), (METADATA_VERSION, 30)]);

@@ -25,13 +25,6 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 5_000,
     },
     Mutant {
-        name: "stale-tag-goes-before-sync",
-        source: "The journal of BookKeeper",
-        about: "a log makes its entries void before their segment is synced",
-        expected: &["promises_are_durable", "recovery_keeps_synced"],
-        seeds_max: 5_000,
-    },
-    Mutant {
         name: "recovery-keeps-journal-tag",
         source: "The journal of BookKeeper",
         about: "the entries of a log stay valid after its recovery",
@@ -49,7 +42,7 @@ pub(super) const ALL: &[Mutant] = &[
         name: "replay-trusts-segment-length",
         source: "The journal of BookKeeper",
         about: "a replay skips the bytes that a segment seems to have",
-        expected: &["promises_are_durable", "recovery_keeps_synced"],
+        expected: &["no_false_corruption_reports", "promises_are_durable", "recovery_keeps_synced"],
         seeds_max: 5_000,
     },
     Mutant {

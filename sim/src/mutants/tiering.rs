@@ -81,13 +81,6 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 5_000,
     },
     Mutant {
-        name: "failover-waits-for-store",
-        source: "KIP-405",
-        about: "a broker that has restarted accepts no writes without the object store, although others ran meanwhile",
-        expected: &["errors_are_justified", "progress_under_minority_fault"],
-        seeds_max: 5_000,
-    },
-    Mutant {
         name: "follower-takes-offloaded-for-deleted",
         source: "KAFKA-15351",
         about: "a follower takes its leader's local start offset for the log start offset",

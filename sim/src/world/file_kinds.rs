@@ -65,7 +65,7 @@ const TABLE: &[(&str, FileKind)] = &[
     ("unrecovered", MARKER),
     ("*.compaction", MARKER),
     ("*.journal", MARKER),
-    ("journal", Spared("damage counts as that of the segments which lack the bytes, and unit tests cover it")),
+    ("gregor-journal", Spared("damage counts as that of the segments which lack the bytes, and unit tests cover it")),
     ("*.cleaned", UNUSED),
     ("*.deleted", UNUSED),
     ("*.tmp", UNUSED),

@@ -19,6 +19,8 @@ const MIXED_BYTES_MIN: usize = 6;
 const UNIQUE_BYTES_MIN: usize = 12;
 /// The same for the value of a name such as `PARTITION_KEY`.
 const KEY_BYTES_MIN: usize = 16;
+/// The length of 128 bits in hex digits.
+const TOKEN_BYTES_MIN: usize = 32;
 
 /// The values to hide.
 #[derive(Default)]
@@ -31,6 +33,8 @@ struct Mask {
     reference: Option<String>,
     /// Whether it is a credential, and not merely a value that a stored scenario leaves out.
     is_credential: bool,
+    /// Whether it is only in the environment, where the password of another program is often a name that a topic has too.
+    is_inherited: bool,
 }
 
 /// A part of a text, and what takes its place.
@@ -41,6 +45,12 @@ pub(crate) fn could_be_word(value: &str) -> bool {
     let is_mixed = value.contains(|symbol: char| !symbol.is_alphabetic() && !"-_./".contains(symbol));
     let is_number = value.chars().all(|symbol| symbol.is_ascii_digit() || "-.".contains(symbol));
     is_number || value.len() < if is_mixed { MIXED_BYTES_MIN } else { UNIQUE_BYTES_MIN }
+}
+
+/// Returns whether a value has the form of a topic's name, and is shorter than a random token of those characters.
+fn could_be_topic(value: &str) -> bool {
+    let is_of_name = |symbol: char| symbol.is_ascii_lowercase() || symbol.is_ascii_digit() || "-_.".contains(symbol);
+    value.len() < TOKEN_BYTES_MIN && value.chars().all(is_of_name)
 }
 
 fn is_credential(name: &str, value: &str) -> bool {
@@ -59,7 +69,12 @@ impl Masks {
         for line in value.lines().chain(token).map(str::trim).filter(|line| !line.starts_with("-----")) {
             for secret in [line.to_owned(), percent_decode_str(line).decode_utf8_lossy().into_owned()] {
                 if is_literal(&secret) {
-                    self.insert(Mask { secret, reference: variable.map(reference), is_credential });
+                    self.insert(Mask {
+                        secret,
+                        reference: variable.map(reference),
+                        is_credential,
+                        is_inherited: false,
+                    });
                 }
             }
         }
@@ -91,11 +106,15 @@ impl Masks {
 
     /// Adds a variable of the environment if it has the name of a credential, and otherwise the passwords in it.
     pub(crate) fn add_inherited(&mut self, name: &str, value: &str) {
+        let mut found = Self::default();
         if is_secret_name(name) {
-            self.add_variable(name, value);
+            found.add_variable(name, value);
         } else {
-            self.add_passwords_in(value, Some(name), true);
+            found.add_passwords_in(value, Some(name), true);
         }
+        let is_read_by_gregor = ["GREGOR_", "KAFKA_", "AWS_"].iter().any(|prefix| name.starts_with(prefix));
+        found.0.iter_mut().for_each(|mask| mask.is_inherited = !is_read_by_gregor);
+        self.extend(found);
     }
 
     pub(crate) fn add_setting(&mut self, name: &str, value: &str) {
@@ -167,7 +186,8 @@ impl Masks {
         let text = &*decoded.text;
         let anywhere = self.occurrences(text, |mask, neighbours| {
             let is_whole = mask.secret.len() >= UNIQUE_BYTES_MIN || !neighbours.iter().any(|it| it.is_alphanumeric());
-            mask.is_credential && is_whole && !could_be_word(&mask.secret)
+            let is_ambiguous = could_be_word(&mask.secret) || mask.is_inherited && could_be_topic(&mask.secret);
+            mask.is_credential && is_whole && !is_ambiguous
         });
 
         let in_place = all_spans(text, false).into_iter().filter_map(|span| {

@@ -51,7 +51,7 @@ fn remembered_word_is_masked_only_as_secret_and_other_value_everywhere() {
     let mut masks = Masks::default();
     masks.add_setting("ssl.key.password", "admin");
     masks.add_setting("url", "https://ann:two words@host");
-    masks.add_inherited("API_TOKEN", "hunter2");
+    masks.add_inherited("GREGOR_TOKEN", "hunter2");
     masks.add_inherited("PARTITION_KEY", "orders-v1");
     masks.add_file(
         "db:\n  password: in-yaml-1\n  existingSecret: shop-2027\n{\"token\": \"in-json-1\"}\npass = in-toml-1",
@@ -132,4 +132,13 @@ fn no_text_makes_masking_panic() {
         masks.hide_in_log(&text);
         hide_in_command(&words(&["env", &text, "-u", &text]));
     }
+}
+
+#[test]
+fn inherited_password_of_another_program_leaves_topic_of_that_name_alone() {
+    let mut masks = Masks::default();
+    masks.add_inherited("POSTGRES_PASSWORD", "order_service");
+    masks.add_inherited("API_TOKEN", "Zk3jQ9xw");
+    let text = "order_service.events password=order_service Zk3jQ9xw";
+    assert_eq!(masks.hide(text, Syntax::Plain), "order_service.events password=[hidden] [hidden]");
 }

@@ -271,7 +271,7 @@ impl fmt::Display for PartitionChange {
             PartitionChangeKind::Offline => f.write_str("finds no leader")?,
             // The only replica has lost records, and is elected once it is unfenced.
             PartitionChangeKind::Election | PartitionChangeKind::Recovery | PartitionChangeKind::UncleanElection => {
-                return write!(f, "will elect the only replica uncleanly: {cause}; it may lack committed records");
+                return write!(f, "finds that the only replica may lack committed records: {cause}");
             }
         }
         write!(f, ": {cause}")?;

@@ -6,6 +6,7 @@
 //! | The broker | Shares its machine with |
 //! |---|---|
 //! | Has a `gregor.machine.id` | Those with the same one, and those without one that run on its kernel |
+//! | Has one that starts with `node/`, as in the chart | Also all on its kernel, because a node of kind or k3d is a container |
 //! | Has none, and sees the boot id of its kernel | Those on that kernel |
 //! | Has none, and sees no boot id or one that may be its container's own | All, because a wrong guess the other way loses records |
 //! | Does not sync | None, unless it advertises only loopback addresses: the others reach it there, so it is on their machine |
@@ -21,6 +22,7 @@ use std::fmt;
 const ID_PREFIX: &str = "gregor.machine=";
 /// The boot id follows.
 const KERNEL_PREFIX: &str = "gregor.machine.kernel=";
+const NODE_PREFIX: &str = "node/";
 const UNTRUSTED: &str = "gregor.machine.untrusted";
 
 /// What a broker knows of its machine.
@@ -54,7 +56,10 @@ impl<'a> Machine<'a> {
     }
 
     fn may_be(self, other: Self) -> bool {
-        let has_same_kernel = self.kernel == Some(other.id) || other.kernel == Some(self.id);
+        let is_node = self.id.starts_with(NODE_PREFIX) || other.id.starts_with(NODE_PREFIX);
+        let has_same_kernel = self.kernel == Some(other.id)
+            || other.kernel == Some(self.id)
+            || is_node && self.kernel.is_some() && self.kernel == other.kernel;
         self.id == other.id || has_same_kernel || !self.is_trusted || !other.is_trusted
     }
 }
@@ -173,6 +178,14 @@ mod tests {
         assert!(share(&[on_kernel(Some("a")), on_kernel(None), on_kernel(Some("a"))]));
         assert!(!share(&[on_kernel(Some("a")), Machine::new(None, "other", true)]));
         assert!(!share(&[on_kernel(Some("a")), on_kernel(Some("b"))]));
+    }
+
+    #[test]
+    fn nodes_of_kubernetes_share_their_machine_when_they_share_a_kernel() {
+        let node = |name, boot_id, is_shared| Machine::new(Some(name), boot_id, is_shared);
+        assert!(share(&[node("node/a", "boot", true), node("node/b", "boot", true)]));
+        assert!(!share(&[node("node/a", "boot", true), node("node/b", "other", true)]));
+        assert!(!share(&[node("node/a", "x", false), node("node/b", "x", false)]));
     }
 
     #[test]

@@ -16,7 +16,7 @@ mod starting;
 use super::{
     HandshakeError, Shared,
     admission::AdmittedConnection,
-    budget::{BudgetShare, Demand, Evicted, SMALL_BYTES, WaitingFor},
+    budget::{BudgetShare, Demand, Evicted, QueuedBytes, SMALL_BYTES, WaitingFor},
     responses::ResponseQueue,
 };
 use crate::{
@@ -109,6 +109,8 @@ pub(super) struct ServerConnection {
     held_back: Option<Box<ReceivedRequest>>,
     running: Option<RunningRequest>,
     queued: QueuedWrites,
+    /// Held from a wait for a slow disk until the socket is drained, so that a shutdown waits for the unread writes too.
+    backlog: Option<QueuedBytes>,
     responses: ResponseQueue,
     /// False once a request closes the connection. Earlier responses are still sent.
     reading: bool,
@@ -187,6 +189,7 @@ impl ServerConnection {
             held_back: None,
             running: None,
             queued: QueuedWrites::default(),
+            backlog: None,
             responses: ResponseQueue::new(limits.queued_requests_max),
             reading: true,
             is_muted: false,
@@ -217,6 +220,9 @@ impl ServerConnection {
         self.send_responses(stopped.as_mut()).await?;
         // Other connections change this at any time, so one answer must serve the whole step.
         let waits_for_disk = self.waits_for_disk();
+        if waits_for_disk && self.backlog.is_none() {
+            self.backlog = Some(self.share.budget().queue(1));
+        }
         let is_open = !waits_for_disk && self.accepts_requests();
         let demand = self.demand();
         let has_request =
@@ -235,7 +241,7 @@ impl ServerConnection {
             task::yield_now().await;
             return Ok(());
         }
-        match self.wait(is_open, waits_for_disk, (!has_room).then_some(demand), stopped).await? {
+        match self.wait(is_open, (!has_room).then_some(demand), stopped).await? {
             Wakeup::Response => self.share.advanced(time::now()),
             Wakeup::Written(close) => {
                 self.active = time::now();
@@ -258,6 +264,9 @@ impl ServerConnection {
             Wakeup::Alarm => {
                 if waits_for_disk {
                     self.share.advanced(time::now());
+                } else if is_open && has_room {
+                    // A read would have come before the alarm.
+                    self.backlog = None;
                 }
                 self.on_alarm(waits_for_disk || (is_open && !has_room))?;
             }
@@ -325,12 +334,11 @@ impl ServerConnection {
     async fn wait(
         &mut self,
         is_open: bool,
-        waits_for_disk: bool,
         unmet: Option<Demand>,
         stopped: Pin<&mut impl Future<Output = ()>>,
     ) -> Result<Wakeup, CloseReason> {
         let mut alarm = self.next_alarm();
-        if waits_for_disk {
+        if self.backlog.is_some() {
             alarm = alarm.min(time::now() + QUEUE_POLL_INTERVAL);
         }
         if alarm < self.timer.deadline() {

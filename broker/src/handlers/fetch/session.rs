@@ -158,7 +158,7 @@ fn to_last_sent(fetched: &LogReadResult) -> LastSent {
         high_watermark: fetched.high_watermark,
         log_start_offset: fetched.log_start_offset,
         offloaded_start: fetched.offloaded_start.map(|start| start.offset),
-        awaits_store: fetched.awaits_store,
+        is_store_unread: fetched.awaits_store,
         has_more: fetched.records.is_some()
             || fetched.diverging.is_some()
             || fetched.preferred_read_replica.is_some()

@@ -48,12 +48,12 @@ impl AppendError {
         }
     }
 
-    /// Returns whether the log only waits for a disk: for the swap at the end of a move or a repair, or for a sync.
+    /// Returns whether the log only waits: for the swap at the end of a move or a repair, a sync, or the object store.
     #[mutant("move-rejects-produce", is_frozen => false)]
     pub fn is_delay(&self) -> bool {
         let is_frozen = matches!(self, Self::Rejected(AppendRejection::Frozen));
         let awaits_sync = matches!(self, Self::Log(storage::AppendError::Log(LogError::SyncPending { .. })));
-        is_frozen || awaits_sync
+        is_frozen || awaits_sync || matches!(self, Self::Rejected(AppendRejection::ReadingStore))
     }
 }
 
@@ -240,6 +240,9 @@ impl Replica {
         let leader_epoch = self.check_may_append(acks)?;
         if self.is_mirror() && source != AppendSource::Mirror {
             return Err(AppendRejection::Mirror.into());
+        }
+        if self.is_reading_store() {
+            return Err(AppendRejection::ReadingStore.into());
         }
         if self.is_behind_store() {
             return Err(AppendRejection::BehindStore.into());

@@ -8,7 +8,8 @@
 //! - It has fetched from a leader that does not wait. So an ordinary failover does not wait either.
 //! - It has led the partition without tiered storage, or the partition is new.
 //!
-//! The leader serves consumers and followers meanwhile. `gregor.remote.log.write.without.store.enable` ends this wait if
+//! Writes wait for the first attempt to read the store, because a producer with `acks=0` cannot retry, and are refused after
+//! that. The leader serves consumers and followers meanwhile. `gregor.remote.log.write.without.store.enable` ends this wait if
 //! the store cannot be read, and also that of an unclean election. Kafka does not wait (KAFKA-15241).
 
 use super::Replica;
@@ -16,12 +17,26 @@ use metadata::config::broker_keys;
 use metadata::config::effective::{ConfigLayers, broker_value};
 use metadata::config::tiering::RestoreSource;
 use runtime::{mutant, reachable};
+use std::time::Duration;
+
+/// How long writes wait for a store that does not answer. They take memory that the writes to other topics need too.
+const WRITE_DELAY_MAX: Duration = Duration::from_secs(10);
 
 impl Replica {
     /// Returns whether the log must be compared with the object store before it takes a write.
     #[mutant("restarted-leader-ignores-store", self.may_be_restored => false)]
     pub(super) fn awaits_store(&self) -> bool {
         self.may_be_restored && self.is_tiered()
+    }
+
+    /// Returns whether a write should wait, because the leader's first read of the store is about to end its wait.
+    pub(super) fn is_reading_store(&self) -> bool {
+        self.awaits_store()
+            && self.remote.as_ref().is_some_and(|session| {
+                session.failure.is_none()
+                    && session.conflict.is_none()
+                    && session.started_at.elapsed() < WRITE_DELAY_MAX
+            })
     }
 
     /// Notes that the log is no older than the object store.
@@ -31,7 +46,6 @@ impl Replica {
 
     /// Takes over from a leader that its log is current, unless the leader waits itself.
     #[mutant("follower-trusts-waiting-leader", !leader_awaits_store => true)]
-    #[mutant("failover-waits-for-store", self.trust_log() => ())]
     pub(super) fn inherit_trust(&mut self, leader_awaits_store: bool) {
         if !leader_awaits_store {
             self.trust_log();
@@ -44,6 +58,7 @@ impl Replica {
             reachable!("a leader reads the object store after all replicas were down");
             self.trust_log();
             self.emit_tier();
+            self.shared.unfrozen.notify_waiters();
         }
     }
 

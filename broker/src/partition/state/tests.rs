@@ -14,15 +14,17 @@ use std::fmt::Write;
 
 const LAG_MAX: Duration = Duration::from_secs(30);
 
-/// Each broker's epoch and whether it is active, the broker whose replica is offline, and those that share a machine.
+/// Each broker's epoch and whether it is active, the broker whose replica is offline, those that share a machine, and
+/// the ELR.
 #[derive(Clone, Debug)]
-struct Cluster(SortedMap<BrokerId, (BrokerEpoch, bool)>, Option<BrokerId>, Vec<BrokerId>);
+struct Cluster(SortedMap<BrokerId, (BrokerEpoch, bool)>, Option<BrokerId>, Vec<BrokerId>, Vec<BrokerId>);
 
 impl Cluster {
     fn with_brokers(brokers: impl IntoIterator<Item = i32>) -> Self {
         Self(
             brokers.into_iter().map(|id| (BrokerId(id), (BrokerEpoch(i64::from(id) * 100), true))).collect(),
             None,
+            Vec::new(),
             Vec::new(),
         )
     }
@@ -35,6 +37,10 @@ impl BrokerLookup for Cluster {
 
     fn is_active(&self, broker_id: BrokerId) -> bool {
         self.0.get(&broker_id).is_some_and(|(_, active)| *active)
+    }
+
+    fn is_eligible_leader(&self, broker_id: BrokerId) -> bool {
+        self.3.contains(&broker_id)
     }
 
     fn has_offline_replica(&self, broker_id: BrokerId) -> bool {

@@ -178,8 +178,7 @@ fn leader_tells_which_diverging_records_a_clean_election_had_passed_over() {
                     .set(Arc::new(leaderless(&fixture, LeaderEpoch(2)).finish().0), &Default::default());
                 fixture.partition.locked().note_clean_epochs();
             }
-            fixture.update(1, leader_epoch, leader_epoch, &[1]);
-            wait_for_copy().await;
+            fixture.elect(leader_epoch, leader_epoch, &[1]).finish().await;
         }
         fixture.append(Acks::None).unwrap();
 

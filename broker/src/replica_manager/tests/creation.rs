@@ -104,7 +104,7 @@ fn removed_log_is_placeholder_only_when_replica_is_in_last_known_elr() {
         for (topic, member) in [(1, LOCAL), (2, BrokerId(2))] {
             broker.publish(&leaderless_topic(topic, member, [DirectoryId::ZERO; 2]));
             time::sleep(Duration::from_secs(1)).await;
-            assert_eq!(placeholder_of(&broker, topic), (member == LOCAL).then_some(marker(1, LogAbsence::RemovedLog)));
+            assert_eq!(placeholder_of(&broker, topic), (member == LOCAL).then_some(marker(1, LogAbsence::UnknownLog)));
         }
     });
 }

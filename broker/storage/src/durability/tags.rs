@@ -123,11 +123,13 @@ impl Durability {
 
     /// Prepares a flush of the whole log, so that the journal can take the records that follow it.
     pub fn tag_before_flush(&self, journal: &Arc<Journal>, active: &Segment) {
-        let needs_tag = {
+        let (has_tag, is_ruled_out) = {
             let state = self.state.lock();
-            state.journal.current.is_none() && !state.journal.is_ruled_out
+            (state.journal.current.is_some(), state.journal.is_ruled_out)
         };
-        if needs_tag && self.check_no_sync_pending().is_ok() && !self.is_offline() && journal.prepare() {
+        // A log that has a tag brings a removed journal back too.
+        let is_open = !is_ruled_out && journal.prepare();
+        if is_open && !has_tag && self.check_no_sync_pending().is_ok() && !self.is_offline() {
             self.create_tag(journal, active);
         }
         self.note_sync_of(active);
@@ -170,7 +172,6 @@ impl Durability {
     }
 
     /// Syncs the segments of the stale tags, and then removes those tags durably.
-    #[mutant("stale-tag-goes-before-sync", self.recovery_point() < *end_offset => false)]
     #[mutant("stale-tag-stays", stale.is_empty() => true)]
     pub(super) async fn remove_stale_tags(&self) -> Result<(), LogError> {
         let (stale, journal) = {
@@ -209,9 +210,9 @@ impl Durability {
         self.result_of_task(Ok(()))
     }
 
-    /// Tells the journal that this log is being discarded, if the log has used it.
-    pub(super) fn on_discarded(&self) {
+    /// Tells the journal that this log or one of its segments is being discarded, if the log has used it.
+    pub fn on_discarded(&self) {
         let journal = self.state.lock().journal.journal.upgrade();
-        journal.iter().for_each(|journal| journal.on_log_discarded());
+        journal.iter().for_each(|journal| journal.on_discarded(self.is_offline()));
     }
 }

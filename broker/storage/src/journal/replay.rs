@@ -1,7 +1,7 @@
 //! The replay of the journals after a crash, before any log is opened.
 //!
-//! The replay looks for each tag in all log directories, because an operator may have moved a log, and also among the
-//! quarantined logs. It creates no file, and writes nothing behind a hole. It also writes the bytes that a segment seems to
+//! The replay looks for each tag in all log directories, because an operator may have moved or copied a log, and also among
+//! the quarantined logs. It creates no file, and writes nothing behind a hole. It also writes the bytes that a segment seems to
 //! have: after a failed fsync, the kernel serves them from its cache but never stores them. A journal is removed only when
 //! all its segments are synced, so a crash or an error leaves it for the next start.
 //!
@@ -14,7 +14,7 @@ use crate::{error::LogError, recovery::remove_if_present, segment::stem};
 use collections::SortedMap;
 use protocol::ids::Offset;
 use runtime::disk::{Disk, DiskWork, File, OpenMode};
-use runtime::{mutant, reachable, sometimes};
+use runtime::{mutant, sometimes};
 use std::{io::ErrorKind, sync::Arc};
 
 /// What the replay has found in one log directory.
@@ -27,7 +27,9 @@ pub struct ReplayedJournals {
 }
 
 /// Where the file of a tag is.
+#[derive(Clone)]
 struct TagLocation {
+    id: u128,
     /// The index of the log directory.
     disk: usize,
     directory: String,
@@ -36,7 +38,6 @@ struct TagLocation {
 
 /// A segment whose entries are written, and not yet synced.
 struct RestoredSegment {
-    disk: usize,
     directory: String,
     file: File,
     durable_offset: Offset,
@@ -50,7 +51,7 @@ pub async fn replay(disks: &[Disk]) -> Vec<ReplayedJournals> {
         return results;
     }
 
-    let mut tags = SortedMap::new();
+    let mut tags = Vec::new();
     for (number, disk) in disks.iter().enumerate() {
         let own = disk.clone();
         match blocking(disk, move || find_tags(number, &own)).await {
@@ -58,12 +59,9 @@ pub async fn replay(disks: &[Disk]) -> Vec<ReplayedJournals> {
             Err(error) => results[number].failure = Some(error),
         }
     }
-    let tags = Arc::new(tags);
     for number in with_journal {
-        if results[number].failure.is_none()
-            && let Err(error) = replay_one(number, disks, &tags, &mut results).await
-        {
-            results[number].failure = Some(error);
+        if let Err(error) = replay_one(number, disks, &tags, &mut results).await {
+            results[number].failure.get_or_insert(error);
         }
     }
     results
@@ -76,9 +74,9 @@ async fn blocking<T: Send + 'static>(
     disk.blocking(DiskWork::Maintenance, work).await.map_err(|error| LogError::io("replay", JOURNAL, error))?
 }
 
-fn find_tags(number: usize, disk: &Disk) -> Result<SortedMap<u128, TagLocation>, LogError> {
+fn find_tags(number: usize, disk: &Disk) -> Result<Vec<TagLocation>, LogError> {
     let list = |path: &str| disk.list(path).map_err(|error| LogError::io("list", path, error));
-    let mut tags = SortedMap::new();
+    let mut tags = Vec::new();
     for (directory, kind) in crate::directory::list(disk)? {
         if kind == crate::directory::SubdirectoryKind::Other {
             continue;
@@ -88,63 +86,77 @@ fn find_tags(number: usize, disk: &Disk) -> Result<SortedMap<u128, TagLocation>,
             files => files?,
         };
         for JournalTag { id, segment } in files.iter().filter_map(|file| JournalTag::parse(&file.name)) {
-            tags.insert(id, TagLocation { disk: number, directory: directory.clone(), segment });
+            tags.push(TagLocation { id, disk: number, directory: directory.clone(), segment });
         }
     }
     Ok(tags)
 }
 
+/// Replays the journal of one log directory. An error of a directory with its logs fails that directory, and keeps the
+/// journal. The journal's own directory then fails too, because it cannot start a new one.
 async fn replay_one(
     number: usize,
     disks: &[Disk],
-    tags: &Arc<SortedMap<u128, TagLocation>>,
+    tags: &[TagLocation],
     results: &mut [ReplayedJournals],
 ) -> Result<(), LogError> {
-    let (all_disks, all_tags) = (disks.to_vec(), tags.clone());
-    let written = blocking(&disks[number], move || restore_segments(number, &all_disks, &all_tags)).await;
-    let synced = match written {
-        Ok(restored) => sync_all(restored.iter().map(sync).collect()).await.map(|()| restored),
-        Err(error) => Err(error),
-    };
-    // A log that an operator has moved must not be opened without its entries either.
-    let restored = synced.inspect_err(|error| {
-        let has_own_journal = |disk: usize| disks[disk].exists(JOURNAL);
-        for location in tags.values().filter(|location| !has_own_journal(location.disk)) {
-            results[location.disk].failure.get_or_insert_with(|| error.clone());
-        }
-    })?;
+    let own = disks[number].clone();
+    let read = move || own.read(JOURNAL).map_err(|error| LogError::io("read", JOURNAL, error));
+    let journal = Arc::new(blocking(&disks[number], read).await?);
 
-    sometimes!(!restored.is_empty(), "a broker replays its journal");
-    tracing::info!(directory = %disks[number].root(), segments = restored.len(), "broker has replayed its journal");
-    for RestoredSegment { disk, directory, durable_offset, .. } in restored {
-        let offset = results[disk].durable_offsets.entry(directory).or_default();
-        *offset = durable_offset.max(*offset);
+    let mut segments = 0;
+    let mut failure = results[number].failure.clone();
+    for (target, disk) in disks.iter().enumerate() {
+        let local_tags = tags.iter().filter(|tag| tag.disk == target).cloned().collect();
+        match restore_and_sync(disk, journal.clone(), local_tags).await {
+            Ok(restored) => {
+                segments += restored.len();
+                for RestoredSegment { directory, durable_offset, .. } in restored {
+                    let offset = results[target].durable_offsets.entry(directory).or_default();
+                    *offset = durable_offset.max(*offset);
+                }
+            }
+            Err(error) => failure = Some(results[target].failure.get_or_insert(error).clone()),
+        }
     }
+    failure.map_or(Ok(()), Err)?;
+
+    sometimes!(segments > 0, "a broker replays its journal");
+    tracing::info!(directory = %disks[number].root(), segments, "broker has replayed its journal");
     remove_if_present(&disks[number], JOURNAL)
+}
+
+async fn restore_and_sync(
+    disk: &Disk,
+    journal: Arc<Vec<u8>>,
+    tags: Vec<TagLocation>,
+) -> Result<Vec<RestoredSegment>, LogError> {
+    if tags.is_empty() {
+        return Ok(Vec::new());
+    }
+    let own = disk.clone();
+    let restored = blocking(disk, move || restore_segments(&own, &journal, &tags)).await?;
+    sync_all(restored.iter().map(sync).collect()).await?;
+    Ok(restored)
 }
 
 async fn sync(segment: &RestoredSegment) -> Result<(), LogError> {
     segment.file.sync().await.map_err(|error| LogError::io("sync", &segment.directory, error))
 }
 
-#[mutant("journal-is-not-replayed", format::entries(&journal) => format::entries(&journal[..0]))]
-fn restore_segments(
-    number: usize,
-    disks: &[Disk],
-    tags: &SortedMap<u128, TagLocation>,
-) -> Result<Vec<RestoredSegment>, LogError> {
-    let journal = disks[number].read(JOURNAL).map_err(|error| LogError::io("read", JOURNAL, error))?;
-    let mut entries = format::entries(&journal);
+#[mutant("journal-is-not-replayed", format::entries(journal) => Vec::new())]
+fn restore_segments(disk: &Disk, journal: &[u8], tags: &[TagLocation]) -> Result<Vec<RestoredSegment>, LogError> {
+    let mut entries = format::entries(journal);
     entries.sort_by_key(|entry| (entry.tag_id, entry.position));
+    let by_tag: SortedMap<u128, &[JournalEntry<'_>]> =
+        entries.chunk_by(|one, other| one.tag_id == other.tag_id).map(|chunk| (chunk[0].tag_id, chunk)).collect();
+    sometimes!(by_tag.len() > tags.len(), "the replay skips the entries of a tag that was removed");
 
     let mut restored = Vec::new();
-    for of_segment in entries.chunk_by(|one, other| one.tag_id == other.tag_id) {
-        let Some(location) = tags.get(&of_segment[0].tag_id) else {
-            reachable!("the replay skips the entries of a tag that was removed");
-            continue;
-        };
-        let path = format!("{}.log", stem(&location.directory, location.segment));
-        let file = match disks[location.disk].open(&path, OpenMode::Existing) {
+    for TagLocation { id, directory, segment, .. } in tags {
+        let Some(of_segment) = by_tag.get(id) else { continue };
+        let path = format!("{}.log", stem(directory, *segment));
+        let file = match disk.open(&path, OpenMode::Existing) {
             Ok(file) => file,
             // A truncation or retention has deleted it.
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
@@ -152,8 +164,7 @@ fn restore_segments(
         };
         write_entries(&file, &path, of_segment).map_err(|error| LogError::io("write", &path, error))?;
         let durable_offset = of_segment.iter().map(|entry| entry.end_offset).max().unwrap_or_default();
-        let directory = location.directory.clone();
-        restored.push(RestoredSegment { disk: location.disk, directory, file, durable_offset });
+        restored.push(RestoredSegment { directory: directory.clone(), file, durable_offset });
     }
     Ok(restored)
 }

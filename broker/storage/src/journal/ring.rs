@@ -45,6 +45,12 @@ impl Ring {
         self.written_to - self.retired_to >= self.size / 4 * 3
     }
 
+    /// Returns whether later rounds have replaced all below an earlier value of [`Self::written_to`]. That takes two laps,
+    /// because one may leave the end of the file out.
+    pub fn has_overwritten(&self, position: u64) -> bool {
+        self.written_to - position >= 2 * self.size
+    }
+
     /// Frees the space below an earlier value of [`Self::written_to`].
     pub fn retire(&mut self, position: u64) {
         self.retired_to = self.retired_to.max(position);

@@ -164,6 +164,7 @@ impl Log {
         keeps_snapshot: bool,
         deleted: &mut DeletedFiles,
     ) -> Result<(), LogError> {
+        self.durability.on_discarded();
         file_order::remove_segment_with((&self.disk, &self.directory), base, keeps_snapshot, |from| {
             let to = format!("{from}{DELETED_SUFFIX}");
             match self.disk.rename(&from, &to) {

@@ -522,7 +522,7 @@ fn power_loss_at_each_rename_of_replacement_leaves_one_of_both_logs() {
             directory::finish_replacements(&disk).await.expect("disk is healthy");
             device.power_loss();
             let recovery = RecoveryMode::Unclean { recovery_point: Offset(12) };
-            let log = recover(&disk, tiny_config(), history.stored_recovery_point).await.expect("log should open");
+            let log = open(&disk, tiny_config(), recovery).await.expect("log should open");
             assert_eq!(base_offsets(&log).len(), if disk.exists(&retired) { 1 } else { 6 });
             assert!(!log.is_damaged() && !disk.exists("orders+3"));
             step
@@ -563,12 +563,7 @@ fn torn_write_below_recovery_point_of_replaced_log_is_no_damage() {
             leader_append(&mut log, plain_batch(25, 0), 0).expect("disk is healthy");
             device.power_loss();
             let recovery = RecoveryMode::Unclean { recovery_point: Offset(12) };
-            assert!(
-                !recover(&disk, tiny_config(), history.stored_recovery_point)
-                    .await
-                    .expect("log should open")
-                    .is_damaged()
-            );
+            assert!(!open(&disk, tiny_config(), recovery).await.expect("log should open").is_damaged());
         });
     }
 }

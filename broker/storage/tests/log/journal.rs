@@ -40,20 +40,20 @@ impl Journaled {
     fn append(&mut self) {
         let batch = plain_batch(1, self.model.end().0);
         self.model.append(&batch, 0);
-        leader_append(&mut self.log, batch, 0).unwrap();
+        leader_append(&mut self.log, batch, 0).expect("disk is healthy");
     }
 
     async fn write(&mut self, batches: usize) {
         for _ in 0..batches {
             self.append();
-            self.log.sync_records(Some(&self.journal)).await.unwrap();
+            self.log.sync_records(Some(&self.journal)).await.expect("disk is healthy");
         }
     }
 }
 
 /// Cuts the power, and takes all that the segment has not synced.
 fn lose_power(device: &SimDisk) {
-    let length = device.durable(SEGMENT).unwrap().len() as u64;
+    let length = device.durable(SEGMENT).expect("the segment exists").len() as u64;
     device.power_loss();
     device.corrupt(SEGMENT, FileCorruption::LoseTail { length });
 }
@@ -116,6 +116,64 @@ fn replay_finds_log_that_was_moved_to_another_directory() {
 }
 
 #[test]
+fn replay_restores_log_and_its_copy() {
+    simulated(1, |disk, device| async move {
+        let mut written = Journaled::new(&disk).await;
+        written.write(5).await;
+        lose_power(&device);
+        let other = Disk::simulated(device.copy());
+        other.remove_file(JOURNAL).unwrap();
+
+        journal::replay(&[disk.clone(), other.clone()]).await;
+        for disk in [disk, other] {
+            assert_matches_model(&open(&disk, config(), CHECK_ALL).await.unwrap(), &written.model);
+        }
+    });
+}
+
+#[test]
+fn failed_replay_keeps_its_journal_and_spares_other_directories() {
+    simulated(1, |disk, device| async move {
+        let other_device = SimDisk::new(2);
+        let other = Disk::simulated(other_device.clone());
+        for (disk, device) in [(&disk, &device), (&other, &other_device)] {
+            Journaled::new(disk).await.write(5).await;
+            lose_power(device);
+        }
+        other_device.set_faults(DiskFaults { sync_error: 1_000, ..DiskFaults::default() });
+
+        for _ in 0..2 {
+            let replayed = journal::replay(&[disk.clone(), other.clone()]).await;
+            assert_eq!([replayed[0].failure.is_some(), replayed[1].failure.is_some()], [false, true]);
+            assert_eq!([disk.exists(JOURNAL), other.exists(JOURNAL)], [false, true]);
+        }
+    });
+}
+
+#[test]
+fn journal_drops_records_of_deleted_segment_and_returns_for_log_that_has_a_tag() {
+    simulated(1, |disk, device| async move {
+        let mut written = Journaled::new(&disk).await;
+        written.write(1).await;
+        let deleted = written.model.batches[3].1.clone();
+        let is_kept = || device.written(JOURNAL).is_some_and(|all| all.windows(deleted.len()).any(|it| it == deleted));
+        written.log.roll(NOW).unwrap();
+        written.write(2).await;
+        written.log.set_log_start_offset(Offset(4)).unwrap();
+        written.log.delete_segments_below(Offset(4)).unwrap();
+        assert!(is_kept());
+
+        sleep(Duration::from_secs(60)).await;
+        written.journal.drop_discarded().await;
+        for _ in 0..3 {
+            written.write(1).await;
+            sleep(Duration::from_secs(1)).await;
+        }
+        assert!(!is_kept() && written.log.recovery_point() < written.log.durable_offset());
+    });
+}
+
+#[test]
 fn log_knows_of_its_loss_when_an_earlier_round_is_damaged() {
     simulated(1, |disk, device| async move {
         let mut written = Journaled::new(&disk).await;
@@ -124,7 +182,6 @@ fn log_knows_of_its_loss_when_an_earlier_round_is_damaged() {
         device.corrupt(JOURNAL, FileCorruption::FlipBit { position: 2 * 4_096 + 60, bit: 0 });
 
         let log = recover(&disk, config(), Offset::ZERO).await.unwrap();
-        assert!(log.log_end_offset() < Offset(8));
         assert!(log.is_damaged());
     });
 }

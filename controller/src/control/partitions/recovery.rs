@@ -14,8 +14,9 @@
 //! - `Balanced`: when the ISR and the ELR are empty, and the LastKnownELR has reported its logs. The other replicas
 //!   get three more seconds. If a replica of the LastKnownELR has lost synced records, or none is left, every replica
 //!   on a registered broker must report. A log that is in a missing directory or cannot be opened may return: only an
-//!   operator can give it up, even if the broker has created an empty placeholder for it. Nor is a placeholder elected
-//!   if no replica is in the LastKnownELR.
+//!   operator can give it up, even if the broker has created an empty placeholder for it. The same holds for a log that
+//!   was removed from its directory, unless another replica of the LastKnownELR is intact. Nor is a placeholder elected if
+//!   no replica is in the LastKnownELR.
 //! - `Aggressive`: when the active replicas have reported or three seconds have passed, even if a complete replica is
 //!   offline. `unclean.leader.election.enable=true` selects this strategy.
 //!
@@ -191,9 +192,9 @@ fn candidates<'a>(image: &Image, state: &PartitionImage, reports: &'a PartitionR
             _ if !may_have_records(image, state, broker_id) => LogCondition::GivenUp,
             None => LogCondition::Unreported,
             Some(info) if info.log.is_none() => LogCondition::Missing,
-            Some(info) if info.is_placeholder && (has_same_directory || info.is_corrupt) => LogCondition::Removed,
-            Some(info) if info.is_placeholder => LogCondition::Missing,
-            Some(info) if info.is_corrupt => LogCondition::Damaged,
+            Some(info) if info.is_placeholder && info.is_corrupt => LogCondition::Removed,
+            Some(info) if info.is_placeholder && !has_same_directory => LogCondition::Missing,
+            Some(info) if info.is_placeholder || info.is_corrupt => LogCondition::Damaged,
             Some(_) => LogCondition::Intact,
         };
         let log = info.and_then(|info| info.log.as_ref()).filter(|_| condition != LogCondition::GivenUp);

@@ -40,7 +40,7 @@ pod_properties() {
   echo "listeners=$listeners"
   echo "advertised.listeners=$advertised"
   # A sandbox such as gVisor or Kata hides that two pods share a node. A value in the chart's config takes precedence.
-  [[ $'\n'$(<$chart/server.properties) == *$'\n'gregor.machine.id=* ]] || echo "gregor.machine.id=$NODE_NAME"
+  [[ $'\n'$(<$chart/server.properties) == *$'\n'gregor.machine.id=* ]] || echo "gregor.machine.id=node/$NODE_NAME"
   [[ ! -f $config/rack ]] || echo "broker.rack=$(<$config/rack)"
 }
 

@@ -10,7 +10,7 @@ const TWO_TOPICS: &str = r#"
 title = "A topic with one replica loses its disk, and then the leader of another topic is isolated"
 duration = "14s"
 cluster = { defaults = "short" }
-topic = [{ name = "logs", replicas = 1 }, { name = "orders", min_insync_replicas = 2 }]
+topic = [{ name = "logs", replicas = 1, properties.unclean.leader.election.enable = true }, { name = "orders", min_insync_replicas = 2 }]
 workload = [
   { kind = "produce", topic = "logs" },
   { kind = "produce", topic = "orders", properties.request.timeout.ms = 30000 },
@@ -24,11 +24,15 @@ expect = { lost = { min = 1 } }
 
 const LOST_COORDINATOR: &str = r#"
 title = "The only transaction coordinator loses its disk"
-duration = "6s"
-cluster = { brokers = 1, defaults = "short" }
+duration = "10s"
+cluster = { brokers = 1, defaults = "short", properties.unclean.leader.election.enable = true }
 topic = [{ name = "orders" }]
 workload = [{ kind = "transact", topic = "orders" }]
-timeline = [{ at = "3s", fault = "disk-replaced", node = 1, duration = "1s" }]
+timeline = [
+  { at = "3s", fault = "disk-replaced", node = 1, duration = "1s" },
+  { at = "7s", operation = "elect __transaction_state-0 uncleanly" },
+  { at = "7s", operation = "elect __transaction_state-1 uncleanly" },
+]
 expect = { lost = { min = 1 } }
 "#;
 

@@ -208,7 +208,7 @@ mod tests {
         let directory = TempDir::new().unwrap();
         let write = |name: &str, text: &str| {
             let file = directory.path().join(name);
-            block_on_real(folder::write(&file, &text)).unwrap();
+            block_on_real(folder::write(&file, text)).unwrap();
             file.display().to_string()
         };
         let read = |path: &str| {

@@ -159,7 +159,8 @@ fn acceptance_ends_when_the_text_that_it_is_about_changes() {
     let compose =
         |count| format!("services:\n  k:\n    image: apache/kafka\n    post_start:\n      - 0\n      - {count}\n");
     let vendor = |count| format!("{SOUND}\nconfluent.placement=rack-{count}");
-    let texts: [(&str, &str, &dyn Fn(u8) -> String); 3] = [
+    type TextOf<'a> = &'a dyn Fn(u8) -> String;
+    let texts: [(&str, &str, TextOf<'_>); 3] = [
         ("topics.sh", "unread-file=topics.sh@", &script),
         ("compose.yaml", "post_start=@", &compose),
         ("server.properties", "confluent.placement=@", &vendor),

@@ -24,8 +24,9 @@ pub fn advise(topic: &str, partition: &PartitionDescription) -> Option<String> {
     let last_known = partition.last_known_eligible_leader_replicas.as_deref();
     if let ([only], [], Some([])) = (&partition.replicas[..], &offline[..], last_known) {
         return Some(format!(
-            "{prefix}: broker {only} has the only replica, and cannot find its log. Restart the broker with that disk \
-             and the directory {topic}-{index}, or to give the records up and start empty, {elect}"
+            "{prefix}: broker {only} has the only replica, and has missed its log. Stop it, put the disk back or \
+             replace its empty directory {topic}-{index} with the original, and start it. To go on with the log that it \
+             has now, even an empty one, {elect}"
         ));
     }
     if offline.len() == partition.replicas.len() {
@@ -84,9 +85,9 @@ mod tests {
         without_log.last_known_eligible_leader_replicas = Some(Vec::new());
         insta::assert_snapshot!(
             advise("orders", &without_log).unwrap(),
-            @"orders-2 has no leader: broker 3 has the only replica, and cannot find its log. Restart the broker with \
-                 that disk and the directory orders-2, or to give the records up and start empty, run \
-                 `gregor topic elect orders --partition 2 --unclean`"
+            @"orders-2 has no leader: broker 3 has the only replica, and has missed its log. Stop it, put the disk back or \
+                 replace its empty directory orders-2 with the original, and start it. To go on with the log that it has \
+                 now, even an empty one, run `gregor topic elect orders --partition 2 --unclean`"
         );
         insta::assert_snapshot!(
             advice(None, &[2], &[2]).unwrap(),

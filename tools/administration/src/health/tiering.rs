@@ -29,10 +29,17 @@ pub fn problems(reports: &TierReports) -> Vec<Problem> {
     problems
 }
 
+const WITHOUT_STORE: &str = ". If the store stays out of reach, and no disk was restored or lost, set \
+    gregor.remote.log.write.without.store.enable=true on the brokers until it is back";
+
 fn describe(report: &RemoteTierReport) -> Option<(Severity, String)> {
     if report.restore.refuses_writes {
         let cause = report.failure.as_deref().unwrap_or("it has yet to compare its log with the object store");
-        return Some((Severity::Unavailable, format!("the leader accepts no writes: {cause}")));
+        let mut description = format!("the leader accepts no writes: {cause}");
+        if !report.restore.has_conflict {
+            description += WITHOUT_STORE;
+        }
+        return Some((Severity::Unavailable, description));
     }
     let description = report.failure.clone().or_else(|| lag(report))?;
     Some((Severity::Degraded, description))
@@ -80,7 +87,10 @@ mod tests {
         let names = (0..).map(|index| PartitionName::new("orders", PartitionIndex(index)));
         let found = problems(&names.zip([failing, waiting]).collect());
 
-        assert_eq!(found[0].message, "tiered storage of orders-1: the leader accepts no writes: refused");
+        assert_eq!(
+            found[0].message,
+            format!("tiered storage of orders-1: the leader accepts no writes: refused{WITHOUT_STORE}")
+        );
         assert_eq!([found[0].severity, found[1].severity], [Severity::Unavailable, Severity::Degraded]);
     }
 

@@ -32,8 +32,8 @@ fn restore(nodes: &TestCluster) {
     let log = nodes.folder.join(METADATA_LOG);
     let backup = nodes.folder.join("backup");
     cluster(nodes, &["stop", "101"]);
-    fs::remove_dir_all(&log).unwrap();
-    fs::rename(&backup, &log).unwrap();
+    fs::remove_dir_all(&log).expect("the log is removed");
+    fs::rename(&backup, &log).expect("the backup is put back");
     cluster(nodes, &["restart", "101"]);
     let has_restarted = (0..600).any(|_| {
         std::thread::sleep(Duration::from_millis(100));

@@ -89,7 +89,7 @@ const OTHER_FILE_KINDS: &[&str] = &[
     ".gitignore",
     ".probe",
     ".uploads/*",
-    "journal",
+    "gregor-journal",
     "placeholder",
     "reserved-space",
     "truncated",

@@ -52,12 +52,12 @@ fn honoured_keys_have_documentation() {
 #[test]
 fn key_counts_match_kafka() {
     let count = |scope| all(scope).count();
-    // Broker keys: 373 from Kafka's ConfigDef, three that are dynamic only, three that Kafka reads elsewhere, and 18
+    // Broker keys: 373 from Kafka's ConfigDef, three that are dynamic only, three that Kafka reads elsewhere, and 19
     // specific to gregor. The broker and topic tables each add one key from KIP-966 that Kafka does not have yet.
     // Three topic keys are specific to gregor.
     assert_eq!(
         (count(ConfigScope::Broker), count(ConfigScope::Topic), count(ConfigScope::Group)),
-        (373 + 3 + 3 + 18 + 1, 38 + 1 + 3, 27)
+        (373 + 3 + 3 + 19 + 1, 38 + 1 + 3, 27)
     );
 }
 

@@ -201,12 +201,16 @@ impl FileContents {
         self.running.clear();
     }
 
-    /// Returns the numbers of the physical sectors in which an unsynced overwrite has changed bytes.
+    /// Returns the numbers of the physical sectors in which an unsynced overwrite has changed bytes. Filling in zeroes
+    /// is like an append, which every log relies on to leave the earlier bytes of its sector alone.
     fn changing_sectors(&self) -> Vec<usize> {
         let mut sectors = Vec::new();
         for undo in &self.undo {
             if let Undo::Overwrite { position, old, .. } = undo
-                && self.written.get(*position..position + old.len()).is_some_and(|new| new != old)
+                && self
+                    .written
+                    .get(*position..position + old.len())
+                    .is_some_and(|new| new.iter().zip(old).any(|(new, old)| *old != 0 && new != old))
             {
                 sectors.extend(position / PHYSICAL_SECTOR..(position + old.len()).div_ceil(PHYSICAL_SECTOR));
             }

@@ -16,6 +16,7 @@ use runtime::{
 use std::{
     collections::VecDeque,
     future::poll_fn,
+    io::ErrorKind,
     pin::{Pin, pin},
     time::Duration,
 };
@@ -97,7 +98,13 @@ impl ServerConnection {
         memory_bytes: usize,
         stopped: Pin<&mut impl Future<Output = ()>>,
     ) -> Result<(), CloseReason> {
-        self.write(part, memory_bytes, stopped).await?;
+        let has_unread_writes = self.backlog.is_some() || !self.queued.is_empty();
+        match self.write(part, memory_bytes, stopped).await {
+            // A producer with `acks=0` may have closed its connection while a slow disk kept its writes in the socket.
+            Err(CloseReason::Io(error))
+                if has_unread_writes && matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) => {}
+            written => written?,
+        }
         self.sending.clear();
         if self.sending.capacity() > RETAINED_BYTES_MAX {
             self.sending = BytesMut::new();

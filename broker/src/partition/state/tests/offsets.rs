@@ -37,12 +37,14 @@ fn leader_accepts_deletion_only_when_offset_is_between_zero_and_high_watermark()
 }
 
 #[test]
-fn low_watermark_ignores_follower_when_it_is_fenced() {
+fn low_watermark_ignores_fenced_follower_unless_it_is_in_the_elr() {
     let mut fixture = leader_of(&[1, 2]).appended(10).fetched(2, 10);
     fixture.state.on_log_start(Offset(6));
     assert_eq!(fixture.state.low_watermark(&fixture.cluster), Ok(Offset(0)));
-    let fixture = fixture.broker(2, 200, false);
+    let mut fixture = fixture.broker(2, 200, false);
     assert_eq!(fixture.state.low_watermark(&fixture.cluster), Ok(Offset(6)));
+    fixture.cluster.3.push(BrokerId(2));
+    assert_eq!(fixture.state.low_watermark(&fixture.cluster), Ok(Offset(0)));
 }
 
 #[test]

@@ -67,15 +67,21 @@ pub(super) fn choose_balanced(candidates: &[Candidate<'_>], has_waited: bool) ->
     let mut candidates = candidates.to_vec();
     if do_members_suffice(&candidates) && has_waited {
         candidates.retain(|it| it.is_member || it.is_electable);
-    } else if candidates.iter().any(is_awaited) {
+    } else if candidates.iter().any(is_awaited) || may_removed_log_be_best(&candidates) {
         return None;
     }
     // The best log is worth waiting for, if its broker has registered but is not yet active.
     let best = most_complete(&candidates)?;
     // Without a member, the records may be on a broker that the restored metadata does not name, or in a directory that an
-    // operator has moved. A member may also lack its log because it crashed before it created one.
+    // operator has moved.
     let is_empty_stand_in = best.condition == LogCondition::Removed && !candidates.iter().any(|it| it.is_member);
     (best.is_electable && !is_empty_stand_in).then_some(best.broker_id)
+}
+
+/// Returns whether a member's log was removed, and no other member has all committed records. An operator may have moved it.
+fn may_removed_log_be_best(candidates: &[Candidate<'_>]) -> bool {
+    let has_member = |condition| candidates.iter().any(|it| it.is_member && it.condition == condition);
+    has_member(LogCondition::Removed) && !has_member(LogCondition::Intact)
 }
 
 /// Returns whether all members have reported, and have all their synced records. Otherwise the best copy may be on any

@@ -214,6 +214,15 @@ fn recovery_does_not_wait_for_removed_log_of_replica_that_is_no_member() {
     assert_eq!(leaders_after(&mut fixture, &[(2, (0, 20)), (3, (0, 10))]), [None, Some(2)]);
 }
 
+#[test]
+fn recovery_waits_for_removed_logs_of_members_unless_another_is_intact() {
+    let mut fixture = crashed_without_broker_1(&[1, 2, 3]);
+    let (tp, _) = fixture.image.partitions().next().unwrap();
+    fixture.report_removed_log(2, tp);
+    fixture.report_removed_log(3, tp);
+    assert_eq!(leaders_after(&mut fixture, &[(1, (0, 5)), (3, (0, 10))]), [None, Some(3)]);
+}
+
 /// Crashes the only replica of a partition, and starts it without the log.
 fn only_replica_without_log() -> (Fixture, TopicPartition) {
     let mut fixture = Fixture::with_brokers(&[], 1);

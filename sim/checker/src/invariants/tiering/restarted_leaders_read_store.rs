@@ -1,7 +1,8 @@
 //! Pure. After all replicas of a tiered partition were down, their logs may be older than the object store. So no leader
 //! appends a record until one has compared its log with the store, unless an operator has allowed that.
 //!
-//! `errors_are_justified` checks the opposite: a partition that has always had a leader accepts writes without the store.
+//! `scenarios/tiering/rolling-restart-during-outage.toml` checks the opposite: a partition that has always had a leader
+//! accepts writes without the store.
 
 use crate::{
     event::ClusterEvent,

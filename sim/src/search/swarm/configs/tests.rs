@@ -22,6 +22,7 @@ const REJECTS: &str = "it only rejects requests, and the checks require that the
 /// The broker keys with which no generated scenario starts.
 const BROKER_KEYS: Reasons = &[
     ("every URL stands for the simulated store", &["remote.log.storage.url"]),
+    ("with it, an operator gives up records in the store", &["gregor.remote.log.write.without.store.enable"]),
     (TIERING, &["gregor.remote.log.copy.", "gregor.remote.storage."]),
     ("a tiered topic has its own value", &["log.local.retention.", "log.remote.copy.lag."]),
     (

@@ -6,8 +6,9 @@ use crate::{
     output::{self, CliError, OutputFormat},
     session::{Dependency, Session},
 };
-use client::admin::Admin;
+use client::{ClientError, admin::Admin};
 use metadata::image::{JOURNAL_VERSION, JOURNAL_VERSION_MAX, METADATA_VERSION, SHARE_VERSION, SHARE_VERSION_MAX};
+use protocol::error_code::ErrorCode;
 use protocol::transaction::{TRANSACTION_VERSION, TransactionVersion};
 use serde_json::Value;
 use std::path::Path;
@@ -67,7 +68,14 @@ impl UpgradeArgs {
             };
             rows.push(vec![Value::from(feature), from.into(), to.into(), result.into()]);
         }
-        admin.upgrade_features(&targets, !self.execute).await?;
+        match admin.upgrade_features(&targets, !self.execute).await {
+            Err(ClientError::Broker { code: ErrorCode::InvalidUpdateVersion, message: Some(message) })
+                if message.contains(JOURNAL_VERSION) && self.journal_version == JOURNAL_VERSION_MAX =>
+            {
+                return Err(CliError::new("a node still runs a version without the journal: upgrade all nodes first"));
+            }
+            upgraded => upgraded?,
+        }
 
         output::print_rows(self.output, &["FEATURE", "FROM", "TO", "RESULT"], &rows)?;
         if has_change && !self.execute {
