@@ -9,7 +9,7 @@
 //!   that segment. The log syncs the segment and removes the tag before it truncates or compacts it
 //!   (`broker/storage/src/durability/tags.rs`). So the bytes under one tag never change, and an entry of any age is either right
 //!   or void. A log that is deleted and created again, moved or repaired has no tag.
-//! - **The file is reused in a circle** ([`ring`]). Before a part is overwritten, the segments with entries in it are synced,
+//! - **The file is reused in a circle** (`ring`). Before a part is overwritten, the segments with entries in it are synced,
 //!   which *retires* it. A failed sync retires nothing.
 //! - **The journal is optional.** It is created at the first need. While it is missing or full, and for a large write, a log
 //!   syncs its own segment. Only a failure other than a full disk fails the log directory.

@@ -69,7 +69,7 @@ pub fn remember_command(words: &[String]) {
     remember(|masks| masks.add_command(words));
 }
 
-/// Remembers the value behind a [`reference`], which takes its place in what a user's program prints.
+/// Remembers the value behind a [`reference()`], which takes its place in what a user's program prints.
 pub fn remember_variable(name: &str, value: &str) {
     remember(|masks| masks.add_variable(name, value));
 }

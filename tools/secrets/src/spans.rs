@@ -5,7 +5,7 @@
 use crate::HIDDEN;
 use std::{cmp::Reverse, ops::Range};
 
-/// The start of a [`reference`].
+/// The start of a [`reference()`].
 pub const REFERENCE_START: &str = "{env:";
 /// The ends of the names of credentials, in lower case and without separators.
 const SECRET_ENDINGS: [&str; 13] = [

@@ -2,7 +2,7 @@
 //! one, and so does an ISR on one machine (`broker/src/partition/state/one_machine.rs`).
 //!
 //! A forced flush goes through the journal of the log directory where it can (`broker/storage/src/journal.rs`). If no
-//! request waits for it, it may be [put off](crate::partition::sync_schedule) for a moment.
+//! request waits for it, it may be put off for a moment (`broker/src/partition/sync_schedule.rs`).
 //!
 //! A replica runs at most one flush at a time, which covers everything appended before it started. The flush has its
 //! own task, so its error reaches the replica even if the request is cancelled. An append that triggers a flush is

@@ -3,7 +3,7 @@
 //!
 //! Such a scenario may name no other file, and it runs a program only in one of these cases:
 //!
-//! - The directory has a valid [`stamp`], so the user has run that program here before.
+//! - The directory has a valid `stamp`, so the user has run that program here before.
 //! - A scenario of the project has the same command. That one runs, with the values that the directory leaves out.
 //! - The user has written `--allow-commands`.
 
