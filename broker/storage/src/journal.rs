@@ -40,7 +40,7 @@ const FILE_BYTES: u64 = 16 << 20;
 /// A simulated journal is small, so that a short run fills it many times.
 const SIMULATED_FILE_BYTES: u64 = 64 << 10;
 /// A larger write syncs its own segment, so that bulk traffic is not written twice.
-pub(crate) const ENTRY_BYTES_MAX: u64 = 256 << 10;
+pub(crate) const ENTRY_BYTES_MAX: u64 = 32 << 10;
 /// The file is filled in pieces of this size. The kernel caches a larger piece as one unit, and would write all of it for
 /// each round.
 const FILL_BYTES: usize = format::BLOCK_BYTES;
