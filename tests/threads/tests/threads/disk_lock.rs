@@ -2,10 +2,7 @@
 
 use crate::schedules::{TimePasses, explore, millis};
 use shuttle::future::block_on;
-use std::{
-    thread,
-    time,
-};
+use std::{thread, time};
 use subjects::{
     disk::{Disk, DiskLock, Patience, Stalled},
     sync::LockRank,
