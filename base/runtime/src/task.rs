@@ -211,15 +211,17 @@ const PACED_JOBS_MAX: usize = 1_024;
 const PACED_HOLD_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Runs one of many similar jobs. Jobs start in FIFO order, a limited number at a time, because a request would
-/// otherwise queue behind all of them. A slow job releases its permit after a second. Jobs are not paced in a
-/// simulation, which does not model CPU time.
-pub async fn paced<F: Future + Unpin>(mut job: F) -> F::Output {
+/// otherwise queue behind all of them. For the same reason their polls [take turns](in_long_steps): a batch wakes hundreds
+/// at once. A slow job releases its permit after a second. Jobs are not paced in a simulation, which does not model CPU
+/// time.
+pub async fn paced<F: Future + Unpin>(job: F) -> F::Output {
     static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(PACED_JOBS_MAX));
     #[cfg(feature = "simulation")]
     if crate::simulation::current_process().is_some() {
         return job.await;
     }
     let permit = PERMITS.acquire().await;
+    let mut job = std::pin::pin!(in_long_steps(job));
     if let Ok(output) = tokio::time::timeout(PACED_HOLD_MAX, &mut job).await {
         return output;
     }

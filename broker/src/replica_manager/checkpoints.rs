@@ -473,6 +473,7 @@ fn log_starts_of(partitions: &[Arc<Partition>]) -> Result<Checkpoint, Stalled> {
 /// # Errors
 /// If the lock of a replica is lost. The old file must then stay, because the new one would lack that entry.
 fn checkpoint_of(partitions: &[Arc<Partition>], entry: fn(&Replica) -> Option<Offset>) -> Result<Checkpoint, Stalled> {
+    runtime::task::before_long_step();
     let mut checkpoint = Checkpoint::default();
     for partition in partitions {
         let offset = entry(&*partition.lock()?);

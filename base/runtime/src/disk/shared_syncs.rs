@@ -1,18 +1,18 @@
 //! Group commit for the directories of many logs, which a broker creates or recovers at the same time.
 //!
-//! On ext4 and XFS, a new log needs three syncs in turn: its first file, its directory and the root. If many logs are waiting, a group
-//! writes its files, calls `syncfs`, renames the files and calls it again, so a power loss still leaves each file complete
+//! On ext4 and XFS, a new log needs three syncs in turn: its first file, its directory and the root. If many logs are created at once,
+//! a group writes its files, calls `syncfs`, renames the files and calls it again, so a power loss still leaves each file complete
 //! or missing. Each log makes its own syncs if `syncfs` is unsuitable (`disk/file_system_sync.rs`), or if its group fails
 //! or does not start in time.
 
 use super::file_system_sync::FileSystemSync;
 use super::real::RealDisk;
 use super::{Backend, Disk, DiskWork, health, parent};
-use crate::{sync::Semaphore, task::Batcher};
+use crate::{lock, sync::Semaphore, task::Batcher, time::Instant};
 use std::{
     io,
     sync::{
-        Arc, OnceLock,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread,
@@ -23,6 +23,8 @@ use std::{
 const THREADS_MAX: usize = 64;
 /// The number of new directories that are worth syncing together.
 const GROUP_SIZE: usize = 1_024;
+/// The time within which more than [`THREADS_MAX`] commits are a burst, which goes on until the commits pause as long.
+const BURST_TIME: Duration = Duration::from_millis(250);
 /// How long a directory waits for the group before its own, which may hang.
 const GROUP_WAIT_MAX: Duration = Duration::from_secs(3);
 
@@ -30,6 +32,7 @@ const GROUP_WAIT_MAX: Duration = Duration::from_secs(3);
 pub(super) struct DirectoryCommits {
     /// Each running call holds a clone.
     running: Arc<()>,
+    recent: Mutex<RecentCommits>,
     /// The output is whether the group has made the file durable.
     groups: Batcher<Arc<NewFile>, bool>,
     /// Limits the calls that make their own syncs.
@@ -38,7 +41,29 @@ pub(super) struct DirectoryCommits {
 
 impl Default for DirectoryCommits {
     fn default() -> Self {
-        Self { running: Arc::new(()), groups: Batcher::default(), alone: Semaphore::new(THREADS_MAX) }
+        let alone = Semaphore::new(THREADS_MAX);
+        Self { running: Arc::new(()), recent: Mutex::default(), groups: Batcher::default(), alone }
+    }
+}
+
+/// Recognizes a burst of commits. On a fast disk they do not pile up, but their threads and their syncs would crowd out
+/// those of the producers.
+#[derive(Default)]
+struct RecentCommits {
+    count: usize,
+    counted_until: Option<Instant>,
+}
+
+impl RecentCommits {
+    /// Counts a commit, and returns whether it is part of a burst.
+    fn add(&mut self, now: Instant) -> bool {
+        let is_first = self.counted_until.is_none_or(|until| now > until);
+        self.count = if is_first { 1 } else { self.count + 1 };
+        let is_burst = self.count > THREADS_MAX;
+        if is_first || is_burst {
+            self.counted_until = Some(now + BURST_TIME);
+        }
+        is_burst
     }
 }
 
@@ -71,7 +96,8 @@ impl Disk {
         match &self.0 {
             Backend::Real(real) => {
                 let running = real.commits.running.clone();
-                if Arc::strong_count(&running) > THREADS_MAX {
+                let is_burst = lock(&real.commits.recent).add(crate::time::now());
+                if is_burst || Arc::strong_count(&running) > THREADS_MAX {
                     let grouped = real.clone().join_group(NewFile::new(&path, contents));
                     if real.unless_timed_out(grouped).await? {
                         return Ok(());
@@ -234,6 +260,15 @@ mod tests {
                 assert_eq!(disk.list(&name).unwrap().len(), 1, "no temporary file is left");
             }
         });
+    }
+
+    #[test]
+    fn burst_needs_many_commits_at_once_and_ends_with_a_pause() {
+        let mut recent = RecentCommits::default();
+        let mut add_at = |millis: u64| recent.add(Instant::from_nanos(millis * 1_000_000));
+        assert!(!(0..200).any(|step| add_at(step * 10)));
+        assert_eq!((0..100).filter(|_| add_at(5_000)).count(), 100 - THREADS_MAX);
+        assert_eq!([5_200, 5_400, 5_700].map(add_at), [true, true, false]);
     }
 
     #[test]
