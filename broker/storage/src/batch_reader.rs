@@ -9,7 +9,7 @@ use std::{io, ops::Range};
 /// A larger batch has its CRC checked before it is loaded into memory, because its length field may be corrupt.
 const UNCHECKED_BYTES_MAX: usize = 4 << 20;
 
-/// Reads a file sequentially in chunks. A batch that is larger than a chunk is read whole.
+/// Reads a file sequentially in chunks. A batch that is larger than a chunk is read whole, with the next header.
 pub(crate) struct BatchReader {
     file: File,
     size: u64,
@@ -77,7 +77,8 @@ impl BatchReader {
     fn fill(&mut self, position: u64, length: usize) -> io::Result<()> {
         let is_buffered = position >= self.at && position + length as u64 <= self.at + self.bytes.len() as u64;
         if !is_buffered {
-            let wanted = (self.size - position).min(length.max(self.chunk_bytes) as u64) as usize;
+            let ahead = if length > self.chunk_bytes { length + HEADER_BYTES } else { self.chunk_bytes };
+            let wanted = (self.size - position).min(ahead as u64) as usize;
             // The start of a batch that the last chunk cut off is not read again.
             let kept = self.bytes.get(position.wrapping_sub(self.at) as usize..).map_or(0, <[u8]>::len);
             let from = self.bytes.len() - kept;

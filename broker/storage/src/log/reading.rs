@@ -26,8 +26,8 @@ use runtime::{
 };
 use std::{io, ops::Range, sync::Arc};
 
-/// The read size for verification, small enough to stay in a core's cache until the CRC is computed.
-const CHECK_BYTES: usize = 256 << 10;
+/// The read size for verification. A larger one saves no time, but each fetch would have to allocate and clear it.
+const CHECK_BYTES: usize = 32 << 10;
 
 /// A zero-copy view of whole batches in one segment.
 #[derive(Clone, Debug)]
