@@ -217,7 +217,6 @@ def test_records_and_groups_keep_their_offsets_while_both_sides_are_killed(kafka
     kafka.create_topic("state", 2, COMPACTED)
     # The target does not compact, so that it shows everything that was copied.
     copier = mirror("run", "--topic", ".*", "--replicas", "3", "--topic-config", "min.compaction.lag.ms=86400000")
-    # The kills make long pauses between the records.
     promotion = mirror("promote", "--topic", ".*", "--producers-stopped")
 
     with transactions(kafka.bootstrap) as writer:
@@ -322,7 +321,8 @@ def test_streams_application_moves_with_exact_counts(kafka, cluster, mirror, jav
         write(kafka.bootstrap, "lines", lines[:100])
         count_words(kafka.bootstrap, "state-on-kafka", 100)
         write(kafka.bootstrap, "lines", lines[100:200])
-        wait_until("the killed member has expired", lambda: attempt(mirror("promote", *selection)).returncode == 0)
+        promotion = mirror("promote", *selection, "--producers-stopped")
+        wait_until("the killed member has expired", lambda: attempt(promotion).returncode == 0)
 
     write(cluster.bootstrap, "lines", lines[200:])
     count_words(cluster.bootstrap, "state-on-gregor", 300)

@@ -91,6 +91,7 @@ impl Operator {
             configs,
             // Faults make long pauses between the records, and the operator knows when the workload has ended.
             are_producers_stopped: true,
+            outlasts_pauses: false,
             patience: PATIENCE,
             ..MirrorOptions::new(MirrorPurpose::ContinuousCopy, pattern(&spec.topic.name))
         };

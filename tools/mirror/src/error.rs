@@ -150,13 +150,12 @@ pub enum MirrorError {
          permission away, or give --producers-stopped"
     )]
     StillWritable(String, String),
-    /// This partition of the source has got records again after a pause of at least this many seconds, and has not been
-    /// silent for much longer now.
+    /// The source shows no ACLs for this topic.
     #[error(
-        "{0} has had pauses of {1} s or more between its records in the source, so a producer may be merely idle: take \
-         away the permission to write there, try again later, or give --producers-stopped"
+        "no ACL of the source keeps producers from writing to {0}, and an idle producer's next record would stay there: \
+         make sure that all are stopped, and give --producers-stopped"
     )]
-    MayBeIdle(PartitionName, i64),
+    MayBeIdle(String),
     /// The retention of this mirror deletes records that the source retains, from this offset on.
     #[error(
         "the mirror of {0} has a shorter retention than its source, and would delete the records from offset {1} at \

@@ -47,8 +47,10 @@ pub struct MirrorOptions {
     pub accepts_missed_tombstones: bool,
     /// Whether a mirror is promoted although it lacks the oldest records that the source retains.
     pub accepts_later_start: bool,
-    /// Whether the operator knows that no producer will write to the source again, although one seems able to.
+    /// Whether the operator knows that no producer will write to the source again.
     pub are_producers_stopped: bool,
+    /// Whether a promotion waits until the source has been silent for longer than its recent pauses.
+    pub outlasts_pauses: bool,
     /// How long a one-time copy or a promotion may make no progress.
     pub patience: Duration,
 }
@@ -71,6 +73,7 @@ impl MirrorOptions {
             accepts_missed_tombstones: false,
             accepts_later_start: false,
             are_producers_stopped: false,
+            outlasts_pauses: true,
             patience: Duration::from_secs(60),
         }
     }

@@ -31,7 +31,7 @@ const SYNC_PERIOD: Duration = Duration::from_secs(5);
 /// The cluster of --from is the source, and is only read. The target is the cluster of --bootstrap, and must be gregor.
 #[derive(clap::Args)]
 #[command(
-    after_help = "Examples:\n  gregor mirror copy --from staging --topic 'orders.*' --from-time 2h --groups billing\n  gregor mirror run --from kafka:9092 --topic '.*' --topic _schemas\n  gregor mirror promote --from kafka:9092 --topic '.*' --topic _schemas --moved billing"
+    after_help = "Examples:\n  gregor mirror copy --from staging --topic 'orders.*' --from-time 2h --groups billing\n  gregor mirror run --from kafka:9092 --topic '.*' --topic _schemas\n  gregor mirror promote --from kafka:9092 --topic '.*' --topic _schemas --moved billing --producers-stopped"
 )]
 pub struct MirrorArgs {
     #[command(flatten)]
@@ -69,7 +69,7 @@ enum Command {
         /// Regular expression for the groups whose consumers have moved, and which may be ahead in the target; can be repeated
         #[arg(long, value_name = "REGEX")]
         moved: Vec<String>,
-        /// Go on although the source's ACLs allow writes, or its pauses between records suggest an idle producer
+        /// Confirm that no producer will write to the source again; needed unless its ACLs allow no write
         #[arg(long)]
         producers_stopped: bool,
         /// Promote the mirrors as they are, without the source; a transaction may be there only in part

@@ -62,7 +62,7 @@ fn copier_serves_metrics_until_promotion_which_needs_its_groups() {
         assert!(metrics.contains(&sample), "{metrics}");
     }
 
-    let promote = format!("gregor mirror promote {selection}");
+    let promote = format!("gregor mirror promote {selection} --producers-stopped");
     assert!(errors_of(&target, &format!("{promote} --groups biling")).contains("correct --groups"));
     errors_of(&target, "echo early | gregor produce orders -b $SERVER");
     target.ok("topic delete-records orders -p 0 --before-offset 1");
@@ -102,7 +102,7 @@ fn group_moves_before_promotion_and_mirror_follows_start_of_source() {
     source.produce("events", "d\ne\nf\n");
     source.ok("topic delete-records events -p 0 --before-offset 5");
 
-    let promote = format!("gregor mirror promote {selection}");
+    let promote = format!("gregor mirror promote {selection} --producers-stopped");
     target.ok("config set retention.ms=-1 --topic events");
     let errors = errors_of(&target, &promote);
     assert!(errors.contains("_schemas is left out") && errors.contains("give --accept-missed-records"), "{errors}");
@@ -142,7 +142,7 @@ fn promotion_keeps_minimum_of_source_and_waits_for_its_share_groups() {
 
     target.ok("config delete min.insync.replicas --topic orders");
     wait_for(&target, configs, "min.insync.replicas 1");
-    let promote = format!("gregor mirror promote {selection}");
+    let promote = format!("gregor mirror promote {selection} --producers-stopped");
     let errors = errors_of(&target, &promote);
     assert!(errors.contains("the mirror orders has a lower min.insync.replicas"), "{errors}");
     assert!(errors.contains("the share group workers is not copied, and would skip"), "{errors}");
@@ -223,7 +223,6 @@ fn promotion_refuses_idle_producer_and_retention_that_would_delete_records() {
     let source = TestCluster::start("mirror-idle-source", 1);
     let target = TestCluster::start("mirror-idle-target", 1);
     source.ok("topic create orders -p 1");
-    // The producer writes every half hour, and has just done so.
     let records = r#"for age in 3600 1800 0; do echo "{\"value\": 1, \"timestamp\": $(($(date +%s) - age))000}"; done"#;
     ok(&source, &format!("{records} | gregor produce orders -b $SERVER --input-format json"));
 
@@ -234,7 +233,7 @@ fn promotion_refuses_idle_producer_and_retention_that_would_delete_records() {
 
     let promote = format!("gregor mirror promote {selection}");
     let errors = errors_of(&target, &promote);
-    assert!(errors.contains("a producer may be merely idle"), "{errors}");
+    assert!(errors.contains("an idle producer's next record would stay there"), "{errors}");
     let promote = format!("{promote} --producers-stopped");
     let errors = errors_of(&target, &promote);
     assert!(errors.contains("has a shorter retention than its source"), "{errors}");

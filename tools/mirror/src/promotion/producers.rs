@@ -1,10 +1,10 @@
 //! Looks for producers that are only idle in the source. Their next records would never reach the target.
 //!
-//! Kafka does not say who is connected, so two other things must show them:
+//! Kafka does not say who is connected, so only the source's ACLs can rule such a producer out: a topic must have some, and none
+//! may allow a write. Otherwise the operator must say that the producers are stopped.
 //!
-//! - If the source has ACLs for a topic, none may allow a write.
-//! - Each partition must have been silent for twice as long as it has paused between its latest records. Where the ACLs
-//!   leave only super users, that is awaited only as far as the patience lasts.
+//! Either way a producer may have been forgotten, or be a super user. So each partition must also have been silent for twice as
+//! long as it has paused between its latest records, as far as the patience lasts.
 
 use crate::{ClusterRole::Source, Mirror, MirrorError, STEP_TIMEOUT, admin, requests::offset_lookup};
 use client::{ClientError, ErrorCode, IsolationLevel, PartitionName};
@@ -21,8 +21,6 @@ const LOOK_BACK_MS_MIN: i64 = 1_000;
 const LOOK_BACK_MS_MAX: i64 = 3_600_000;
 /// The search finds at least two thirds of a regular pause, so this outlasts it.
 const SILENCE_PER_PAUSE: i64 = 2;
-/// Of the pause before that, it finds at least a third.
-const SIMILAR_PAUSE_RATIO: i64 = 4;
 
 /// What the source's ACLs say about writes to a topic.
 #[derive(Debug, PartialEq, Eq)]
@@ -67,21 +65,11 @@ struct WriteRhythm {
 }
 
 impl WriteRhythm {
-    /// Returns the pause that must be outlasted. One that is too long to wait for counts only if there was a similar one:
-    /// a single outage, or a last record after a long silence, is no habit of a producer.
-    fn pause_ms(&self, now: WallMillis, patience: Duration) -> i64 {
-        let mut pauses_ms = Vec::from_iter(self.pauses_ms.values().copied());
-        pauses_ms.sort_unstable();
-        let longest = pauses_ms.pop().unwrap_or(0);
-        let second = pauses_ms.pop().unwrap_or(0);
-        let is_habit = second * SIMILAR_PAUSE_RATIO >= longest;
-        if is_habit || self.silence_left(longest, now) <= patience { longest } else { second }
-    }
-
-    /// Returns how much longer the partition must be silent, to outlast this pause.
-    fn silence_left(&self, pause_ms: i64, now: WallMillis) -> Duration {
+    /// Returns how much longer the partition must be silent, to outlast each pause for which the patience suffices.
+    fn silence_left(&self, now: WallMillis, patience: Duration) -> Duration {
         let silent_ms = now.0.saturating_sub(self.last_at.0).max(0);
-        Duration::from_millis((SILENCE_PER_PAUSE * pause_ms - silent_ms).max(0) as u64)
+        let left = |pause_ms: &i64| Duration::from_millis((SILENCE_PER_PAUSE * pause_ms - silent_ms).max(0) as u64);
+        self.pauses_ms.values().map(left).filter(|left| *left <= patience).max().unwrap_or_default()
     }
 }
 
@@ -89,38 +77,37 @@ impl Mirror {
     /// Returns for how long the source must get no record, so that no producer seems to be merely idle.
     ///
     /// # Errors
-    /// The source's ACLs allow a write, or that time exceeds the patience.
+    /// Neither the source's ACLs nor the operator rule a write out.
     pub(super) async fn silence_to_await(&mut self) -> Result<Duration, MirrorError> {
-        if self.options.are_producers_stopped {
-            return Ok(Duration::ZERO);
+        if !self.options.are_producers_stopped {
+            self.check_closed_to_writes().await?;
         }
-        let acls = self.source_acls().await?;
-        let mut failures = Vec::new();
-        let mut unprotected = SortedSet::new();
-        let topics = Vec::from_iter(self.topics.borrow().keys().cloned());
-        for topic in topics {
-            match WriteAccess::of(&topic, &acls) {
-                WriteAccess::Unknown => drop(unprotected.insert(topic)),
-                WriteAccess::Closed => {}
-                WriteAccess::OpenTo(principal) => failures.push(MirrorError::StillWritable(topic, principal)),
-            }
+        if !self.options.outlasts_pauses {
+            return Ok(Duration::ZERO);
         }
 
         let names = Vec::from_iter(self.progress.partitions().into_iter().map(|partition| partition.source));
         let rhythms = Box::pin(self.write_rhythms(&names)).await;
+        let rhythms = rhythms.map_err(|error| Source.failed("look up the times of the records", error))?;
         let now = WallMillis(time::wall_now());
-        let mut longest = Duration::ZERO;
-        for (name, rhythm) in rhythms.map_err(|error| Source.failed("look up the times of the records", error))? {
-            let pause_ms = rhythm.pause_ms(now, self.options.patience);
-            let left = rhythm.silence_left(pause_ms, now);
-            if left <= self.options.patience {
-                longest = longest.max(left);
-            } else if unprotected.remove(&*name.topic) {
-                // One partition stands for its topic.
-                failures.push(MirrorError::MayBeIdle(name, pause_ms / 1_000));
+        Ok(rhythms.values().map(|rhythm| rhythm.silence_left(now, self.options.patience)).max().unwrap_or_default())
+    }
+
+    async fn check_closed_to_writes(&mut self) -> Result<(), MirrorError> {
+        let acls = self.source_acls().await?;
+        let mut failures = Vec::new();
+        let mut unprotected = None;
+        let topics = Vec::from_iter(self.topics.borrow().keys().cloned());
+        for topic in topics {
+            match WriteAccess::of(&topic, &acls) {
+                // One topic stands for all, because most such sources have no ACLs at all.
+                WriteAccess::Unknown => unprotected = unprotected.or(Some(topic)),
+                WriteAccess::Closed => {}
+                WriteAccess::OpenTo(principal) => failures.push(MirrorError::StillWritable(topic, principal)),
             }
         }
-        self.last_of(failures).map(|()| longest)
+        failures.extend(unprotected.map(MirrorError::MayBeIdle));
+        self.last_of(failures)
     }
 
     /// Returns no ACLs if the source has no authorizer, or does not let the copier read them.
@@ -193,15 +180,15 @@ mod tests {
     }
 
     #[test]
-    fn long_pause_counts_only_if_it_has_recurred() {
-        let counted = |pauses_ms: &[i64]| {
+    fn silence_outlasts_the_longest_pause_that_the_patience_allows() {
+        let seconds_left = |pauses_ms: &[i64]| {
             let pauses_ms = (0..).map(Offset).zip(pauses_ms.iter().copied()).collect();
-            WriteRhythm { last_at: WallMillis(0), pauses_ms }.pause_ms(WallMillis(0), Duration::from_secs(60))
+            let rhythm = WriteRhythm { last_at: WallMillis(0), pauses_ms };
+            rhythm.silence_left(WallMillis(4_000), Duration::from_secs(60)).as_secs()
         };
-        assert_eq!(counted(&[]), 0);
-        assert_eq!(counted(&[30_000]), 30_000);
-        assert_eq!(counted(&[900_000, 5_000]), 5_000);
-        assert_eq!(counted(&[300_000, 900_000]), 900_000);
+        assert_eq!(seconds_left(&[]), 0);
+        assert_eq!(seconds_left(&[1_000, 30_000]), 56);
+        assert_eq!(seconds_left(&[900_000, 5_000]), 6);
     }
 
     #[test]
