@@ -15,10 +15,13 @@ use protocol::{ids::WallMillis, record_batch::partition_for_key};
 /// The names and values of a topic's or a broker's configs.
 type Configs = SortedMap<String, String>;
 
+/// The `retention.ms` that is assumed of a topic whose configs the user may not read.
+const HIDDEN_RETENTION_MS: i64 = 60_000;
+
 /// The limits of the topic, and how much of them the records so far have used.
 pub struct RetentionCheck {
     retention: Retention,
-    /// False if the user may not read the configs, so that Kafka's defaults stand in for them.
+    /// False if the user may not read the configs.
     is_known: bool,
     /// False if the brokers replace the timestamps.
     keeps_timestamps: bool,
@@ -67,8 +70,12 @@ impl RetentionCheck {
                 properties = properties.clone().with(key, value).unwrap_or(properties);
             }
         }
+        let retention = match broker_configs {
+            Some(_) => Retention::from_layers(&ConfigLayers::for_topic(&Image::default(), &properties, "")),
+            None => Retention::new(true, HIDDEN_RETENTION_MS, -1),
+        };
         Self {
-            retention: Retention::from_layers(&ConfigLayers::for_topic(&Image::default(), &properties, "")),
+            retention,
             is_known: broker_configs.is_some(),
             keeps_timestamps: properties.value(broker_keys::LOG_MESSAGE_TIMESTAMP_TYPE) != "LogAppendTime",
             partition,
@@ -88,7 +95,7 @@ impl RetentionCheck {
                      --reset-timestamps to give the records the present time, or raise {key}"
                 ),
                 false => format!(
-                    "refused: you may not read the topic's {key}, and its default would delete this record at once: add \
+                    "refused: you may not read the topic's {key}, which may delete this record at once: add \
                      --reset-timestamps to give the records the present time, or --accept-data-loss if it is long enough"
                 ),
             });
@@ -150,11 +157,11 @@ mod tests {
     }
 
     #[test]
-    fn new_topic_has_retention_of_broker_and_hidden_one_the_default() {
+    fn new_topic_has_retention_of_broker_and_hidden_one_takes_only_new_records() {
         let new_topic = || RetentionCheck::of_new_topic(Some(&configs(&[("log.retention.hours", "48")])), None);
         assert!(admits(new_topic(), 2) && !admits(new_topic(), 3));
         let hidden = || RetentionCheck::of_topic(None, None, 1);
-        assert!(admits(hidden(), 7) && !admits(hidden(), 8));
+        assert!(admits(hidden(), 0) && !admits(hidden(), 1));
     }
 
     #[test]
