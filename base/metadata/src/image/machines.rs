@@ -11,7 +11,8 @@
 //! | Has none, and sees no boot id or one that may be its container's own | All, because a wrong guess the other way loses records |
 //! | Does not sync | None, unless it advertises only loopback addresses: the others reach it there, so it is on their machine |
 //!
-//! Version 0.3 registers and reads only the id. So that feature keeps its value, and others say what else is known.
+//! Version 0.3 registers and reads only the id. So that feature keeps its value, and others say what else is known. For a pod
+//! of the chart, that value is the boot id.
 
 use super::{BrokerImage, Image};
 use crate::record::FeatureRange;
@@ -22,6 +23,8 @@ use std::fmt;
 const ID_PREFIX: &str = "gregor.machine=";
 /// The boot id follows.
 const KERNEL_PREFIX: &str = "gregor.machine.kernel=";
+/// An id that starts with [`NODE_PREFIX`] follows, and the feature of [`ID_PREFIX`] has the boot id.
+const POD_PREFIX: &str = "gregor.machine.pod=";
 const NODE_PREFIX: &str = "node/";
 const UNTRUSTED: &str = "gregor.machine.untrusted";
 
@@ -47,8 +50,14 @@ impl<'a> Machine<'a> {
 
     /// Returns the features with which a broker on this machine registers.
     pub fn features(self) -> Vec<(String, FeatureRange)> {
-        let mut names = vec![format!("{ID_PREFIX}{}", self.id)];
-        names.extend(self.kernel.map(|boot_id| format!("{KERNEL_PREFIX}{boot_id}")));
+        let id = self.id;
+        let mut names = match self.kernel {
+            Some(boot_id) if id.starts_with(NODE_PREFIX) => {
+                vec![format!("{ID_PREFIX}{boot_id}"), format!("{POD_PREFIX}{id}")]
+            }
+            Some(boot_id) => vec![format!("{ID_PREFIX}{id}"), format!("{KERNEL_PREFIX}{boot_id}")],
+            None => vec![format!("{ID_PREFIX}{id}")],
+        };
         if !self.is_trusted {
             names.push(UNTRUSTED.to_owned());
         }
@@ -84,6 +93,9 @@ impl BrokerImage {
     pub fn machine(&self) -> Option<Machine<'_>> {
         let value_of = |prefix: &str| self.features.keys().find_map(|name| name.strip_prefix(prefix));
         let id = value_of(ID_PREFIX)?;
+        if let Some(node) = value_of(POD_PREFIX) {
+            return Some(Machine { id: node, is_trusted: true, kernel: Some(id) });
+        }
         let is_trusted = !id.is_empty() && !self.features.contains_key(UNTRUSTED);
         Some(Machine { id, is_trusted, kernel: value_of(KERNEL_PREFIX) })
     }
@@ -121,6 +133,16 @@ mod tests {
 
     fn named(id: &str) -> Option<Machine<'_>> {
         Some(Machine::new(Some(id), "", false))
+    }
+
+    #[test]
+    fn pod_registers_the_id_that_it_had_before_the_chart_named_its_node() {
+        let ids = |configured| {
+            let names = Machine::new(configured, "boot", true).features().into_iter().map(|(name, _)| name);
+            Vec::from_iter(names.filter(|name| name.starts_with(ID_PREFIX)))
+        };
+        assert_eq!(ids(Some("node/a")), ids(None));
+        assert_eq!(ids(Some("rack-a")), ["gregor.machine=rack-a"]);
     }
 
     fn share(machines: &[Machine<'_>]) -> bool {
