@@ -12,18 +12,28 @@ use uuid::Uuid;
 /// The names and values of a topic's configs.
 type Configs = Vec<(&'static str, String)>;
 
+/// For how long compaction leaves a record, and a tombstone.
+const COMPACTION_DELAYS: [&str; 2] = [topic_keys::MIN_COMPACTION_LAG_MS.name(), topic_keys::DELETE_RETENTION_MS.name()];
+
 /// What a topic's configs delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Cleanup {
     retention: Retention,
     compacts: bool,
+    /// The values of [`COMPACTION_DELAYS`], in milliseconds.
+    delays_ms: [u64; 2],
 }
 
 impl Cleanup {
     fn of(image: &Image, properties: &Properties, topic: &str) -> Self {
         let layers = ConfigLayers::for_topic(image, properties, topic);
         let compacts = topic_value(&layers, topic_keys::CLEANUP_POLICY).iter().any(|policy| policy == "compact");
-        Self { retention: Retention::from_layers(&layers), compacts }
+        let delays = [
+            topic_value(&layers, topic_keys::MIN_COMPACTION_LAG_MS),
+            topic_value(&layers, topic_keys::DELETE_RETENTION_MS),
+        ];
+        let delays_ms = delays.map(|delay| delay.as_millis() as u64);
+        Self { retention: Retention::from_layers(&layers), compacts, delays_ms }
     }
 
     /// Returns the configs to set, so that this cleanup deletes nothing that `earlier` has kept.
@@ -38,6 +48,12 @@ impl Cleanup {
         let mut configs = Configs::from_iter(limits.into_iter().map(|(key, limit)| (key, limit.to_string())));
         if starts_compacting {
             configs.push((topic_keys::CLEANUP_POLICY.name(), "delete".to_owned()));
+        } else if self.compacts {
+            for (index, key) in COMPACTION_DELAYS.into_iter().enumerate() {
+                if self.delays_ms[index] < earlier.delays_ms[index] {
+                    configs.push((key, earlier.delays_ms[index].to_string()));
+                }
+            }
         }
         configs
     }
@@ -58,17 +74,20 @@ pub(in crate::replica_manager) struct EarlierCleanup {
 }
 
 impl EarlierCleanup {
-    /// Returns the appendix of the metadata checkpoint: the number of topics, and each one's id, policy and limits.
+    /// Returns the appendix of the metadata checkpoint: the number of topics, and each one's id, policy, limits and delays.
     pub fn encode(image: &Image, properties: &Properties) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.put_u32(image.topics().count() as u32);
         for topic in image.topics() {
-            let Cleanup { retention, compacts } = Cleanup::of(image, properties, &topic.name);
+            let Cleanup { retention, compacts, delays_ms } = Cleanup::of(image, properties, &topic.name);
             bytes.put_u128(topic.id.0.as_u128());
             bytes.put_u8(retention.deletes.into());
             bytes.put_u8(compacts.into());
             for (_, limit) in retention.configs() {
                 bytes.put_i64(limit);
+            }
+            for delay_ms in delays_ms {
+                bytes.put_u64(delay_ms);
             }
         }
         bytes
@@ -83,7 +102,8 @@ impl EarlierCleanup {
             let compacts = bytes.try_get_u8().ok()? != 0;
             let ms = bytes.try_get_i64().ok()?;
             let size = bytes.try_get_i64().ok()?;
-            topics.insert(id, Cleanup { retention: Retention::new(deletes, ms, size), compacts });
+            let delays_ms = [bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?];
+            topics.insert(id, Cleanup { retention: Retention::new(deletes, ms, size), compacts, delays_ms });
         }
         Some(Self { position, topics })
     }
@@ -125,8 +145,8 @@ mod tests {
 
     #[test]
     fn restored_cleanup_is_changed_only_where_it_deletes_more() {
-        let deleting = |ms, bytes| Cleanup { retention: Retention::new(true, ms, bytes), compacts: false };
-        let compacted = Cleanup { retention: Retention::default(), compacts: true };
+        let compacted = Cleanup { retention: Retention::default(), compacts: true, delays_ms: [5, 5] };
+        let deleting = |ms, bytes| Cleanup { retention: Retention::new(true, ms, bytes), compacts: false, ..compacted };
 
         assert_eq!(changes(deleting(10, 5), deleting(20, 4)), ["retention.ms=20"]);
         assert_eq!(changes(deleting(10, 5), deleting(9, -1)), ["retention.bytes=-1"]);
@@ -135,6 +155,8 @@ mod tests {
             changes(compacted, deleting(20, -1)),
             ["retention.ms=20", "retention.bytes=-1", "cleanup.policy=delete"]
         );
+        assert_eq!(changes(compacted, Cleanup { delays_ms: [9, 1], ..compacted }), ["min.compaction.lag.ms=9"]);
+        assert_eq!(changes(compacted, Cleanup { delays_ms: [1, 9], ..compacted }), ["delete.retention.ms=9"]);
         assert!(changes(deleting(20, -1), deleting(10, 5)).is_empty() && changes(compacted, compacted).is_empty());
     }
 }
