@@ -43,7 +43,7 @@ use metadata::config::{Properties, broker_keys, cordon};
 use metadata::image::{Image, PartitionImage};
 use metadata::record::ConfigResource;
 use protocol::ids::{
-    BrokerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicPartition,
+    BrokerId, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, PartitionIndex, TopicId, TopicPartition,
 };
 use protocol::internal::DirectoryFault;
 use runtime::disk::{DirectoryLock, Disk, Stalled};
@@ -167,6 +167,8 @@ struct ReplicaMap {
     hosted: SortedMap<TopicPartition, HostedPartition>,
     /// The names of the partition directories that are being created.
     creating: SortedSet<String>,
+    /// Those of them that belong in the topic id checkpoint already, with the index of their log directory.
+    created: SortedMap<String, (usize, TopicId)>,
     /// The number of creation attempts started, which is also the id of the latest.
     creations: u64,
     load: creation::DirectoryLoad,

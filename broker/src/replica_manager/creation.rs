@@ -82,6 +82,9 @@ impl ReplicaManager {
         };
         match created {
             Some((log, dir_index)) => {
+                if self.context.image.get().partition(tp).is_some_and(|state| state.replicas.len() == 1) {
+                    self.checkpoint_new_log(dir_index, &name, tp.topic_id).await;
+                }
                 let partition = Partition::new(tp, topic, dir_index, log, None, self.context.clone());
                 // This blocks while a large metadata change is being applied.
                 let partitions = self.clone();
@@ -95,7 +98,9 @@ impl ReplicaManager {
                 self.election_ended.notify_waiters();
             }
         }
-        self.replicas.lock().creating.remove(&name);
+        let mut replicas = self.replicas.lock();
+        replicas.created.remove(&name);
+        replicas.creating.remove(&name);
     }
 
     /// Returns whether a new replica is still creating its log or waiting for its first leadership.

@@ -5,7 +5,8 @@
 //! was reused while the broker was down. This copy has the id under which the records were written. It is also available
 //! before the metadata, so the log opens with all others and keeps the proof of its clean shutdown.
 //!
-//! An entry is added in the background, and is durably removed before another log takes its name.
+//! An entry is added in the background, and is durably removed before another log takes its name. The only replica of a
+//! partition waits for its entry, because nothing else would show after a crash that its log has existed.
 
 use super::{Checkpoints, ReplicaManager};
 use crate::partition::Partition;
@@ -83,14 +84,32 @@ impl ReplicaManager {
         self.fail_on_error(dir_index, written);
     }
 
+    /// Checkpoints the topic id of a log that is not a replica yet. Concurrent calls share a write.
+    pub(super) async fn checkpoint_new_log(&self, dir_index: usize, name: &str, topic_id: TopicId) {
+        self.replicas.lock().created.insert(name.to_owned(), (dir_index, topic_id));
+        let directory = &self.directories[dir_index];
+        let mut current = directory.checkpoints.lock().await;
+        if directory.has_failed() || current.topic_ids.get(name) == Some(&topic_id) {
+            return;
+        }
+        let written = self.write_topic_ids(dir_index, &mut current).await;
+        drop(current);
+        self.fail_on_error(dir_index, written);
+    }
+
     /// Rewrites the checkpoint if the logs have changed, retaining the entries of those that could not be opened.
     pub(super) async fn write_topic_ids(&self, dir_index: usize, current: &mut Checkpoints) -> Result<(), LogError> {
+        runtime::task::before_long_step();
         let mut next = TopicIds::new();
         for (topic, partition) in &current.unopened {
             let name = Log::directory_name(topic, *partition);
             if let Some(topic_id) = current.topic_ids.get(&name).copied() {
                 next.insert(name, topic_id);
             }
+        }
+        // A log leaves `created` only after it has become a replica, so this order misses none.
+        for (name, (_, topic_id)) in self.replicas.lock().created.iter().filter(|(_, (dir, _))| *dir == dir_index) {
+            next.insert(name.clone(), *topic_id);
         }
         for partition in self.replicas_in(dir_index) {
             next.insert(partition.directory_name(), partition.id().topic_id);

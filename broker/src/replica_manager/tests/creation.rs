@@ -198,6 +198,27 @@ fn removed_log_is_reported_at_each_start_until_it_is_created_again() {
 }
 
 #[test]
+fn only_replica_is_checkpointed_before_its_first_write() {
+    run(|| async {
+        let mut broker = Fixture::registered().await;
+        let [topic, mut partition] = leaderless_topic(1, LOCAL, [DirectoryId::ZERO; 2]);
+        if let Record::Partition { replicas, directories, isr, last_known_elr, leader, .. } = &mut partition {
+            *replicas = vec![LOCAL];
+            *isr = vec![LOCAL];
+            *leader = Some(LOCAL);
+            directories.clear();
+            last_known_elr.clear();
+        }
+        broker.publish(&[topic, partition]);
+        append(&broker.await_leader(1).await);
+
+        broker.disk.power_loss();
+        let checkpoint = Disk::simulated(broker.disk.clone()).read("topic-id-checkpoint").unwrap();
+        assert!(checkpoint.starts_with(b"t1-0 "), "{checkpoint:?}");
+    });
+}
+
+#[test]
 fn log_is_not_created_while_metadata_assigns_another_directory() {
     run(|| async {
         let mut broker = Fixture::new();
