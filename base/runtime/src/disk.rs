@@ -316,6 +316,18 @@ impl Disk {
         }
     }
 
+    /// Returns the names of the files that [`Self::remove_directory`] would leave behind a symbolic link: all if the
+    /// directory is a link, and otherwise those that are. A simulated disk and a missing directory have none.
+    ///
+    /// # Errors
+    /// Any other I/O error.
+    pub fn files_behind_links(&self, path: &str) -> io::Result<Vec<String>> {
+        match either!(&self.0, Backend, real => real.call_at(path, real::files_behind_links), _ => Ok(Vec::new())) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            listed => listed,
+        }
+    }
+
     /// Returns when an entry was last written, created or renamed, in seconds and nanoseconds since 1970. It does not
     /// follow a final link. Returns `None` if the entry is missing, and on a simulated disk.
     pub fn changed_at(&self, path: &str) -> Option<(i64, i64)> {

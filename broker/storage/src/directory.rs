@@ -8,6 +8,8 @@
 mod kafka;
 mod links;
 
+pub(crate) use links::remove_segment_behind;
+
 use crate::checkpoint::Checkpoint;
 use crate::error::LogError;
 use crate::markers::Marker;

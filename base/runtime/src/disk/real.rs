@@ -91,6 +91,18 @@ pub(super) fn name_path(error: io::Error, path: &Path) -> io::Error {
     io::Error::new(error.kind(), format!("{error} at {}", path.display()))
 }
 
+pub(super) fn files_behind_links(directory: &Path) -> io::Result<Vec<String>> {
+    let is_link = directory.is_symlink();
+    let mut names = Vec::new();
+    for entry in retry_while_busy(|| fs::read_dir(directory))? {
+        let entry = entry?;
+        if (is_link || entry.file_type()?.is_symlink()) && !entry.path().is_dir() {
+            names.push(entry.file_name().to_string_lossy().into_owned());
+        }
+    }
+    Ok(names)
+}
+
 impl RealDisk {
     pub fn new(root: PathBuf) -> Self {
         let threads = |count| Arc::new(Semaphore::new(count));

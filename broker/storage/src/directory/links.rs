@@ -1,4 +1,4 @@
-//! The deletion of a log whose directory is a symbolic link.
+//! The deletion of a log whose directory is a symbolic link, and of a segment whose file is one.
 //!
 //! An operator has made the directory behind the link, and it may have other files, such as `lost+found`. So it stays, and
 //! only the files with the names of a log are removed. A quarantined link is removed days after it was renamed, when that
@@ -21,21 +21,42 @@ const OFFSET_DIGITS: usize = 20;
 /// What a file's name gains while it is written, replaced or deleted.
 const PASSING_SUFFIXES: [&str; 4] = [".tmp", ".deleted", CLEANED_SUFFIX, SWAP_SUFFIX];
 
-/// Removes the files of the log behind `directory`, if that is a link. Blocks on I/O.
+/// Removes the file behind `path`, if that is a link to a segment outside all log directories. Blocks on I/O.
+///
+/// # Errors
+/// On an I/O error.
+pub(crate) fn remove_segment_behind(disk: &Disk, path: &str) -> Result<(), LogError> {
+    let is_segment = path.rsplit('/').next().is_some_and(|name| is_file_of_log(name) && name.contains(".log"));
+    let Some(target) = is_segment.then(|| disk.link_target(path)).flatten() else { return Ok(()) };
+    let (Some(folder), Some(name)) = (target.parent(), target.file_name()) else { return Ok(()) };
+    let folder = Disk::real_unchecked(folder);
+    // Another log has that file.
+    if folder.exists(PARTITION_METADATA) {
+        return Ok(());
+    }
+    remove_if_present(&folder, &name.to_string_lossy())
+}
+
+/// Removes the files of a log that lie behind links: that of its directory, and those of its segments. Blocks on I/O.
 ///
 /// # Errors
 /// On an I/O error.
 pub(super) fn remove_log_behind(disk: &Disk, directory: &str) -> Result<(), LogError> {
-    let Some(target) = disk.link_target(directory) else { return Ok(()) };
-    if may_be_in_use(disk, directory, &target)? {
+    let target = disk.link_target(directory);
+    if let Some(target) = &target
+        && may_be_in_use(disk, directory, target)?
+    {
         let target = target.display();
         tracing::warn!(directory, %target, "broker removes only the link of a log: another log may use its target");
         return Ok(());
     }
 
-    let entries = disk.list(directory).map_err(|error| LogError::io("list", directory, error))?;
-    for entry in entries.iter().filter(|entry| !entry.is_directory && is_file_of_log(&entry.name)) {
-        remove_if_present(disk, &format!("{directory}/{}", entry.name))?;
+    for name in disk.files_behind_links(directory).map_err(|error| LogError::io("list", directory, error))? {
+        if is_file_of_log(&name) {
+            let path = format!("{directory}/{name}");
+            remove_segment_behind(disk, &path)?;
+            remove_if_present(disk, &path)?;
+        }
     }
     Ok(())
 }
@@ -123,6 +144,21 @@ mod tests {
     #[test]
     fn removal_takes_only_files_of_log_from_behind_link() {
         assert_eq!(Fixture::new().left_after_removal(), FOREIGN);
+    }
+
+    #[test]
+    fn removal_takes_file_behind_link_of_segment_unless_another_log_has_it() {
+        let fixture = Fixture::new();
+        fixture.create("other/moved.log");
+        fixture.disk.create_directory("payments-0").unwrap();
+        let shared = "other/orders-0/00000000000000000000.log";
+        for (target, offset) in [("other/moved.log", 0), (shared, 1)] {
+            let link = fixture.root.path().join(format!("data/payments-0/{offset:020}.log"));
+            symlink(fixture.root.path().join(target), link).unwrap();
+        }
+
+        remove(&fixture.disk, "payments-0").unwrap();
+        assert!(!fixture.outside.exists("other/moved.log") && fixture.outside.exists(shared));
     }
 
     #[test]
