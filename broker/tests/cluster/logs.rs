@@ -158,7 +158,10 @@ fn describe_log_dirs_returns_directories_and_their_replicas() {
         let to_leader = connect_to_leader(&connection, "orders").await;
         let records = batch(&["one"]);
         let size = records.len() as i64;
-        assert_eq!(produce(&to_leader, "orders", 0, records, -1).await.error_code, 0);
+        // A write waits until its log has been created.
+        for (topic, partition) in [("orders", 0), ("orders", 1), ("audit", 0), ("audit", 1)] {
+            assert_eq!(produce(&to_leader, topic, partition, records.clone(), -1).await.error_code, 0);
+        }
         let wanted = DescribableLogDirTopic::default().with_topic(topic_name("orders")).with_partitions(vec![0, 7]);
         for version in 1..=4 {
             for topics in [None, Some(vec![wanted.clone()])] {
