@@ -46,6 +46,13 @@ pub(super) const ALL: &[Mutant] = &[
         seeds_max: 5_000,
     },
     Mutant {
+        name: "replay-is-not-synced",
+        source: "The journal of BookKeeper",
+        about: "a replay removes the journal without a sync of the segments that it has written",
+        expected: &["promises_are_durable", "recovery_keeps_synced"],
+        seeds_max: 5_000,
+    },
+    Mutant {
         name: "retirement-skips-segments",
         source: "The journal of BookKeeper",
         about: "the journal reuses its space after a sync of only some of its segments",

@@ -126,6 +126,7 @@ async fn replay_one(
     remove_if_present(&disks[number], JOURNAL)
 }
 
+#[mutant("replay-is-not-synced", restored.is_empty() => true)]
 async fn restore_and_sync(
     disk: &Disk,
     journal: Arc<Vec<u8>>,
@@ -136,7 +137,9 @@ async fn restore_and_sync(
     }
     let own = disk.clone();
     let restored = blocking(disk, move || restore_segments(&own, &journal, &tags)).await?;
-    sync_all(restored.iter().map(sync).collect()).await?;
+    if !restored.is_empty() {
+        sync_all(restored.iter().map(sync).collect()).await?;
+    }
     Ok(restored)
 }
 
