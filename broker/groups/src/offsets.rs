@@ -144,16 +144,17 @@ impl OffsetStore {
         deleted: &SortedSet<TopicName>,
         current_id: impl Fn(&TopicName) -> Option<TopicId>,
     ) -> Vec<Record> {
-        self.tombstones_where(self.groups_of(deleted).into_iter(), |topic, oldest| {
+        self.tombstones_where(self.groups_of(deleted).into_iter(), |topic, _, oldest| {
             deleted.contains(topic) && oldest.topic_id.is_none_or(|id| Some(id) != current_id(topic))
         })
     }
 
-    /// Returns tombstones for all offsets whose topic id is not the one that `current_id` returns for the topic's name.
-    /// An offset without a topic id stays.
-    pub fn stale_tombstones(&self, current_id: impl Fn(&TopicName) -> Option<TopicId>) -> Vec<Record> {
-        self.tombstones_where(self.groups(), |topic, oldest| {
-            oldest.topic_id.is_some_and(|id| Some(id) != current_id(topic))
+    /// Returns tombstones for all offsets whose topic id is not that of the topic with its name, or whose partition is
+    /// lost. An offset without a topic id stays.
+    pub fn stale_tombstones(&self, topics: &dyn crate::consumer::Topics) -> Vec<Record> {
+        self.tombstones_where(self.groups(), |topic, partition, oldest| {
+            let current_id = topics.topic(topic).map(|topic| topic.id);
+            oldest.topic_id.is_some_and(|id| Some(id) != current_id || topics.has_lost(topic, partition))
         })
     }
 
@@ -165,12 +166,12 @@ impl OffsetStore {
     fn tombstones_where<'a>(
         &self,
         groups: impl Iterator<Item = &'a GroupId>,
-        is_deleted: impl Fn(&TopicName, &CommittedOffset) -> bool,
+        is_deleted: impl Fn(&TopicName, PartitionIndex, &CommittedOffset) -> bool,
     ) -> Vec<Record> {
         let mut records = Vec::new();
         for group in groups {
             for (topic, partition, oldest) in self.entries(group) {
-                if is_deleted(topic, oldest) {
+                if is_deleted(topic, partition, oldest) {
                     records.push(tombstone(group, topic, partition));
                 }
             }

@@ -450,9 +450,9 @@ impl GroupShard {
     }
 
     /// Like [`Self::remove_deleted_topics`], for the topics that were deleted before the shard was loaded. It compares
-    /// the topic id of every offset.
+    /// the topic id of every offset, and also finds the partitions that a restore of the metadata has taken away.
     pub fn remove_stale_topics(&mut self, topics: &dyn Topics) -> Vec<Record> {
-        let tombstones = self.offsets.stale_tombstones(|name| topics.topic(name).map(|topic| topic.id));
+        let tombstones = self.offsets.stale_tombstones(topics);
         self.remove_topic_state(tombstones, topics)
     }
 

@@ -7,7 +7,7 @@ use groups::{
     consumer::{InvalidRegex, TopicSpec, Topics},
     ids::TopicName,
 };
-use metadata::image::Image;
+use metadata::{config::topic_keys, image::Image};
 use protocol::ids::{MetadataOffset, TopicId};
 use std::sync::{Arc, OnceLock};
 
@@ -45,6 +45,10 @@ impl Topics for ClusterTopics<'_> {
 
     fn name(&self, id: TopicId) -> Option<TopicName> {
         self.image().topic(id).map(|topic| TopicName::from(&*topic.name))
+    }
+
+    fn is_tiered(&self, name: &TopicName) -> bool {
+        self.image().configs.of_topic(name, topic_keys::REMOTE_STORAGE_ENABLE) == Some(true)
     }
 
     fn has_resolved(&self, regex: &str) -> bool {

@@ -30,6 +30,17 @@ pub trait Topics {
     /// Returns the name of the topic with this id.
     fn name(&self, id: TopicId) -> Option<TopicName>;
 
+    /// Returns whether the records of a partition that its topic lacks are gone. A restore of the metadata can take
+    /// partitions away, and only those of a tiered topic get their records back when they are added again.
+    fn has_lost(&self, name: &TopicName, partition: PartitionIndex) -> bool {
+        self.topic(name).is_some_and(|topic| partition.0 as usize >= topic.partitions as usize) && !self.is_tiered(name)
+    }
+
+    /// Returns whether a topic has records in the object store.
+    fn is_tiered(&self, _name: &TopicName) -> bool {
+        false
+    }
+
     /// Returns whether [`Self::matching`] has the answer for this expression. A broker computes it outside the
     /// coordinator's lock, because the client chooses what that costs.
     fn has_resolved(&self, _regex: &str) -> bool {

@@ -173,9 +173,15 @@ impl ShareDraft<'_> {
     }
 
     /// Forgets deleted topics, whose state the share coordinators delete unasked (`maybeCleanupShareGroupState`).
+    /// Also forgets lost partitions, so that they get a new state if they are added again.
     pub fn remove_deleted_topics(&mut self, topics: &dyn Topics) {
         let (mut value, _) = self.edit();
         value.topics.retain(|id, _| topics.name(*id).is_some());
+        for (id, topic) in &mut value.topics {
+            let Some(name) = topics.name(*id) else { continue };
+            topic.initialized.retain(|partition| !topics.has_lost(&name, *partition));
+            topic.initializing.retain(|partition, _| !topics.has_lost(&name, *partition));
+        }
         self.store(value);
     }
 

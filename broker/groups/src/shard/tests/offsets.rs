@@ -68,6 +68,19 @@ fn offset_with_own_retention_time_is_removed_when_topic_was_recreated_before_loa
 }
 
 #[test]
+fn offset_of_partition_that_a_restore_has_taken_away_is_removed_at_load() {
+    let commits = vec![commit(2, 7), commit(3, 7)];
+    let mut shard = shard();
+    let (_, effects) = shard.commit(&"g".into(), &non_member(), commits, None, &Orders, clock(0));
+    let mut next = self::shard();
+    effects.records.into_iter().for_each(|record| next.load(record));
+    next.loaded(clock(0));
+
+    let removed = next.remove_stale_topics(&Orders);
+    assert!(matches!(removed[..], [Record::Offset { partition: PartitionIndex(3), value: None, .. }]), "{removed:?}");
+}
+
+#[test]
 fn retention_check_keeps_classic_group_with_member_or_pending_member() {
     for member_id_required in [false, true] {
         let mut shard = shard();

@@ -7,7 +7,7 @@ use groups::{
     ids::{MemberId, TopicName},
     record::{ClassicGroupValue, CommittedOffset, Record, ShareAssignmentValue, ShareRecord},
 };
-use metadata::image::Image;
+use metadata::{config::topic_keys, image::Image};
 use protocol::{
     error_code::ErrorCode,
     ids::{Offset, PartitionIndex, ProducerId, TopicPartition},
@@ -181,8 +181,11 @@ impl Group {
     }
 
     pub fn forget_deleted_topics(&mut self, image: &Image) {
-        for records in self.offsets.values_mut() {
-            records.retain(|record| record.value.topic_id.is_none_or(|id| image.topic(id).is_some()));
+        for ((name, partition), records) in &mut self.offsets {
+            // A restore of the metadata can take a partition away.
+            let is_tiered = || image.configs.of_topic(name, topic_keys::REMOTE_STORAGE_ENABLE) == Some(true);
+            let exists = |id| image.topic(id).is_some_and(|topic| topic.partition(*partition).is_some() || is_tiered());
+            records.retain(|record| record.value.topic_id.is_none_or(exists));
         }
         self.offsets.retain(|_, records| !records.is_empty());
     }
