@@ -103,6 +103,21 @@ pub(crate) fn tombstone_lifetime_ms(configs: &DescribedConfigs) -> Option<i64> {
     value(configs, topic_keys::DELETE_RETENTION_MS.name())?.parse().ok()
 }
 
+/// Returns the config by which a mirror compacts records that its source keeps, if there is one.
+pub(crate) fn compacts_more(mirror: &DescribedConfigs, source: &DescribedConfigs) -> Option<&'static str> {
+    let policy = topic_keys::CLEANUP_POLICY.name();
+    let compacts = |configs| value(configs, policy).is_some_and(|policy| policy.contains("compact"));
+    if !compacts(mirror) {
+        return None;
+    }
+    if !compacts(source) {
+        return Some(policy);
+    }
+    let millis = |configs, key| value(configs, key)?.parse::<i64>().ok();
+    let delays = [topic_keys::MIN_COMPACTION_LAG_MS.name(), topic_keys::DELETE_RETENTION_MS.name()];
+    delays.into_iter().find(|key| millis(mirror, key) < millis(source, key))
+}
+
 pub(crate) fn retention(configs: &DescribedConfigs) -> Retention {
     Retention::of(|key| value(configs, key))
 }
@@ -138,6 +153,18 @@ mod tests {
             (mirror::KEY, mirror::PROMOTED, ConfigSource::DynamicTopic),
         ]);
         ConfigPlan::new(&described, &MirrorOptions::new(purpose, NamePatterns::default()))
+    }
+
+    #[test]
+    fn mirror_compacts_more_only_by_its_policy_or_a_shorter_delay() {
+        let topic = |policy, lag_ms| {
+            let own = ConfigSource::DynamicTopic;
+            described(&[("cleanup.policy", policy, own), ("min.compaction.lag.ms", lag_ms, own)])
+        };
+        assert_eq!(compacts_more(&topic("compact", "0"), &topic("delete", "0")), Some("cleanup.policy"));
+        assert_eq!(compacts_more(&topic("compact", "9"), &topic("compact", "10")), Some("min.compaction.lag.ms"));
+        assert_eq!(compacts_more(&topic("compact", "10"), &topic("compact", "9")), None);
+        assert_eq!(compacts_more(&topic("delete", "0"), &topic("compact", "10")), None);
     }
 
     #[test]

@@ -144,18 +144,12 @@ pub enum MirrorError {
     /// This partition of the source has grown during a promotion.
     #[error("{0} is still being written in the source: stop its producers")]
     StillWritten(PartitionName),
-    /// The source's ACLs let this principal write to this topic.
+    /// The operator has not confirmed that the producers are stopped.
     #[error(
-        "{1} may still write to {0} in the source, and an idle producer's next record would stay there: take that \
-         permission away, or give --producers-stopped"
+        "an idle producer's next record would stay in the source, and Kafka does not show such producers: make sure that \
+         all are stopped, and give --producers-stopped"
     )]
-    StillWritable(String, String),
-    /// The source shows no ACLs for this topic.
-    #[error(
-        "no ACL of the source keeps producers from writing to {0}, and an idle producer's next record would stay there: \
-         make sure that all are stopped, and give --producers-stopped"
-    )]
-    MayBeIdle(String),
+    MayBeIdle,
     /// The retention of this mirror deletes records that the source retains, from this offset on.
     #[error(
         "the mirror of {0} has a shorter retention than its source, and would delete the records from offset {1} at \
@@ -195,6 +189,12 @@ pub enum MirrorError {
          --topic {0}` on the target, or set the value that you want in that way"
     )]
     LowerMinIsr(String, i16),
+    /// By this config, this mirror compacts records that its source keeps.
+    #[error(
+        "the {1} of the mirror {0} lets it compact records that its source keeps: delete the mirror to copy it again, or \
+         promote it with --accept-later-start"
+    )]
+    CompactsMore(String, &'static str),
     /// All checks have passed, and the promotion itself has failed. After any other error, nothing is promoted.
     #[error("{0}; some mirrors may be promoted already")]
     PartlyPromoted(Box<MirrorError>),

@@ -259,7 +259,18 @@ impl Mirror {
                     plan.failures.push(MirrorError::LowerMinIsr(topic.target.to_string(), min_isr));
                 }
                 let missing = configs.missing_in(&target.configs).join(" ");
-                if !missing.is_empty() {
+                // A change of the config would bring no record back.
+                if let Some(key) = configs::compacts_more(&target.configs, &source.configs)
+                    && !is_one_time
+                    && !self.options.configs.contains_key(key)
+                    && !self.options.accepts_later_start
+                {
+                    let failure = MirrorError::CompactsMore(topic.target.to_string(), key);
+                    match purpose {
+                        MirrorPurpose::Promotion => plan.failures.push(failure),
+                        _ => self.note(failure.to_string()),
+                    }
+                } else if !missing.is_empty() {
                     let command = format!("gregor config set {missing} --topic {}", topic.target);
                     self.note(format!("the configs of a mirror differ: to copy them, run `{command}` on the target"));
                 }
@@ -366,7 +377,7 @@ impl Mirror {
         if replicas < min_isr {
             let replicas = counted(replicas, "replica");
             self.note(format!(
-                "{target} has {replicas}, which is all that its min.insync.replicas={min_isr} can require"
+                "{target} has {replicas}, so acks=all waits for no more, despite its min.insync.replicas={min_isr}"
             ));
         }
         let ConfigPlan { copied, left_out, not_inherited } = configs;

@@ -69,7 +69,7 @@ enum Command {
         /// Regular expression for the groups whose consumers have moved, and which may be ahead in the target; can be repeated
         #[arg(long, value_name = "REGEX")]
         moved: Vec<String>,
-        /// Confirm that no producer will write to the source again; needed unless its ACLs allow no write
+        /// Confirm that no producer will write to the source again; without it, the command only lists the obstacles
         #[arg(long)]
         producers_stopped: bool,
         /// Promote the mirrors as they are, without the source; a transaction may be there only in part
@@ -111,7 +111,7 @@ struct SelectionArgs {
     /// Go on with a compacted topic although its mirror may keep keys that the source has deleted
     #[arg(long)]
     accept_missed_tombstones: bool,
-    /// Promote a mirror although it lacks the source's oldest records, as after --from-time or with a shorter retention
+    /// Promote a mirror although it lacks the source's older records, as after --from-time, by a shorter retention or by compaction
     #[arg(long)]
     accept_later_start: bool,
 }

@@ -233,7 +233,7 @@ fn promotion_refuses_idle_producer_and_retention_that_would_delete_records() {
 
     let promote = format!("gregor mirror promote {selection}");
     let errors = errors_of(&target, &promote);
-    assert!(errors.contains("an idle producer's next record would stay there"), "{errors}");
+    assert!(errors.contains("an idle producer's next record would stay in the source"), "{errors}");
     let promote = format!("{promote} --producers-stopped");
     let errors = errors_of(&target, &promote);
     assert!(errors.contains("has a shorter retention than its source"), "{errors}");

@@ -1,15 +1,12 @@
 //! Looks for producers that are only idle in the source. Their next records would never reach the target.
 //!
-//! Kafka does not say who is connected, so only the source's ACLs can rule such a producer out: a topic must have some, and none
-//! may allow a write. Otherwise the operator must say that the producers are stopped.
-//!
-//! Either way a producer may have been forgotten, or be a super user. So each partition must also have been silent for twice as
-//! long as it has paused between its latest records, as far as the patience lasts.
+//! Kafka does not say who is connected, and ACLs do not bind a super user. So the operator must confirm that the producers are
+//! stopped. In case one was forgotten, each partition must also have been silent for twice as long as it has paused between its
+//! latest records, as far as the patience lasts.
 
-use crate::{ClusterRole::Source, Mirror, MirrorError, STEP_TIMEOUT, admin, requests::offset_lookup};
-use client::{ClientError, ErrorCode, IsolationLevel, PartitionName};
-use collections::{SortedMap, SortedSet};
-use protocol::acl::{AclBinding, AclFilter, AclOperation, AclPermission, ResourceType, WILDCARD, WILDCARD_PRINCIPAL};
+use crate::{ClusterRole::Source, Mirror, MirrorError, STEP_TIMEOUT, requests::offset_lookup};
+use client::{ClientError, IsolationLevel, PartitionName};
+use collections::SortedMap;
 use protocol::ids::{Offset, WallMillis};
 use runtime::time;
 use std::time::Duration;
@@ -21,41 +18,6 @@ const LOOK_BACK_MS_MIN: i64 = 1_000;
 const LOOK_BACK_MS_MAX: i64 = 3_600_000;
 /// The search finds at least two thirds of a regular pause, so this outlasts it.
 const SILENCE_PER_PAUSE: i64 = 2;
-
-/// What the source's ACLs say about writes to a topic.
-#[derive(Debug, PartialEq, Eq)]
-enum WriteAccess {
-    /// It has no ACL, so the authorizer's default applies.
-    Unknown,
-    Closed,
-    OpenTo(String),
-}
-
-impl WriteAccess {
-    fn of(topic: &str, acls: &SortedSet<AclBinding>) -> Self {
-        let filter = AclFilter {
-            resource_type: Some(ResourceType::Topic),
-            matches_patterns: true,
-            resource_name: Some(topic.to_owned()),
-            ..AclFilter::default()
-        };
-        let of_topic = Vec::from_iter(acls.iter().filter(|acl| filter.matches(acl)));
-        if of_topic.is_empty() {
-            return Self::Unknown;
-        }
-
-        let on_writes =
-            of_topic.into_iter().filter(|acl| matches!(acl.operation, AclOperation::Write | AclOperation::All));
-        let (denials, permissions): (Vec<_>, Vec<_>) = on_writes.partition(|acl| acl.permission == AclPermission::Deny);
-        let overrides = |denial: &AclBinding, permission: &AclBinding| {
-            (denial.principal == permission.principal || denial.principal == WILDCARD_PRINCIPAL)
-                && (denial.host == permission.host || denial.host == WILDCARD)
-        };
-        let effective =
-            permissions.into_iter().find(|permission| !denials.iter().any(|denial| overrides(denial, permission)));
-        effective.map_or(Self::Closed, |permission| Self::OpenTo(permission.principal.clone()))
-    }
-}
 
 /// When a partition got its last record, and how long it has paused before.
 struct WriteRhythm {
@@ -77,10 +39,10 @@ impl Mirror {
     /// Returns for how long the source must get no record, so that no producer seems to be merely idle.
     ///
     /// # Errors
-    /// Neither the source's ACLs nor the operator rule a write out.
-    pub(super) async fn silence_to_await(&mut self) -> Result<Duration, MirrorError> {
+    /// The operator has not confirmed that the producers are stopped.
+    pub(super) async fn silence_to_await(&self) -> Result<Duration, MirrorError> {
         if !self.options.are_producers_stopped {
-            self.check_closed_to_writes().await?;
+            return Err(MirrorError::MayBeIdle);
         }
         if !self.options.outlasts_pauses {
             return Ok(Duration::ZERO);
@@ -91,39 +53,6 @@ impl Mirror {
         let rhythms = rhythms.map_err(|error| Source.failed("look up the times of the records", error))?;
         let now = WallMillis(time::wall_now());
         Ok(rhythms.values().map(|rhythm| rhythm.silence_left(now, self.options.patience)).max().unwrap_or_default())
-    }
-
-    async fn check_closed_to_writes(&mut self) -> Result<(), MirrorError> {
-        let acls = self.source_acls().await?;
-        let mut failures = Vec::new();
-        let mut unprotected = None;
-        let topics = Vec::from_iter(self.topics.borrow().keys().cloned());
-        for topic in topics {
-            match WriteAccess::of(&topic, &acls) {
-                // One topic stands for all, because most such sources have no ACLs at all.
-                WriteAccess::Unknown => unprotected = unprotected.or(Some(topic)),
-                WriteAccess::Closed => {}
-                WriteAccess::OpenTo(principal) => failures.push(MirrorError::StillWritable(topic, principal)),
-            }
-        }
-        failures.extend(unprotected.map(MirrorError::MayBeIdle));
-        self.last_of(failures)
-    }
-
-    /// Returns no ACLs if the source has no authorizer, or does not let the copier read them.
-    async fn source_acls(&self) -> Result<SortedSet<AclBinding>, MirrorError> {
-        let filter = AclFilter { resource_type: Some(ResourceType::Topic), ..AclFilter::default() };
-        match admin(&self.source).describe_acls(&filter, None).await {
-            Err(error)
-                if matches!(
-                    error.code(),
-                    Some(ErrorCode::SecurityDisabled | ErrorCode::ClusterAuthorizationFailed)
-                ) =>
-            {
-                Ok(SortedSet::new())
-            }
-            described => described.map_err(|error| Source.failed("list the ACLs", error)),
-        }
     }
 
     /// Looks up the first record from several times before the last. The partition was silent from each time until that
@@ -165,19 +94,6 @@ impl Mirror {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::acl::PatternType;
-
-    fn acl(permission: AclPermission, principal: &str, operation: AclOperation) -> AclBinding {
-        AclBinding {
-            resource_type: ResourceType::Topic,
-            pattern_type: PatternType::Prefixed,
-            resource_name: "ord".to_owned(),
-            principal: principal.to_owned(),
-            host: WILDCARD.to_owned(),
-            operation,
-            permission,
-        }
-    }
 
     #[test]
     fn silence_outlasts_the_longest_pause_that_the_patience_allows() {
@@ -189,18 +105,5 @@ mod tests {
         assert_eq!(seconds_left(&[]), 0);
         assert_eq!(seconds_left(&[1_000, 30_000]), 56);
         assert_eq!(seconds_left(&[900_000, 5_000]), 6);
-    }
-
-    #[test]
-    fn topic_is_closed_when_it_has_acls_and_none_allows_a_write() {
-        let access = |topic, acls: &[&AclBinding]| WriteAccess::of(topic, &acls.iter().copied().cloned().collect());
-        let reader = acl(AclPermission::Allow, "User:a", AclOperation::Read);
-        let owner = acl(AclPermission::Allow, "User:b", AclOperation::All);
-        let denial = |principal| acl(AclPermission::Deny, principal, AclOperation::Write);
-
-        assert_eq!(access("payments", &[&reader, &owner]), WriteAccess::Unknown);
-        assert_eq!(access("orders", &[&reader]), WriteAccess::Closed);
-        assert_eq!(access("orders", &[&owner, &denial("User:a")]), WriteAccess::OpenTo("User:b".to_owned()));
-        assert_eq!(access("orders", &[&owner, &denial(WILDCARD_PRINCIPAL)]), WriteAccess::Closed);
     }
 }
