@@ -3,10 +3,7 @@
 use crate::{
     HIDDEN,
     masks::could_be_word,
-    spans::{
-        has_placeholder, is_secret_option, is_variable_name, password_after_user, password_of_database_client,
-        password_spans,
-    },
+    spans::{has_placeholder, is_secret_option, is_variable_name, password_in_argument, password_spans},
 };
 use std::ops::Range;
 
@@ -38,7 +35,7 @@ pub fn secrets_in_command(words: &[String]) -> Vec<CommandSecret> {
         let follows_option = previous.starts_with('-') && !previous.contains('=');
         is_behind_env &= assignment.is_some() || word.starts_with('-') || follows_option;
 
-        let in_login = password_after_user(previous, word).or_else(|| password_of_database_client(&before, word));
+        let in_login = password_in_argument(&before, word);
 
         // The options are those of `docker run`.
         if let Some((name, value)) = assignment.filter(|_| is_behind_env || previous == "-e" || previous == "--env") {

@@ -8,7 +8,7 @@ use std::{cmp::Reverse, ops::Range};
 /// The start of a [`reference()`].
 pub const REFERENCE_START: &str = "{env:";
 /// The ends of the names of credentials, in lower case and without separators.
-const SECRET_ENDINGS: [&str; 13] = [
+const SECRET_ENDINGS: [&str; 19] = [
     "password",
     "passwd",
     "passphrase",
@@ -22,10 +22,31 @@ const SECRET_ENDINGS: [&str; 13] = [
     "authuserinfo",
     "authorization",
     "cookie",
+    "credentials",
+    "accountkey",
+    "keypem",
+    "oauthbearerconfig",
+    "basicauth",
+    "cliauth",
+];
+/// The words that mark a credential anywhere in the name of a variable, as in `DB_PASSWORD_PROD`.
+const SECRET_WORDS: [&str; 4] = ["PASSWORD", "PASSWD", "PASSPHRASE", "SECRET"];
+/// The last words of variables that say where such a credential is, or what it is like.
+const WORDS_ABOUT_SECRET: [&str; 11] =
+    ["ARN", "DIR", "ENABLED", "FILE", "ID", "LENGTH", "LOCATION", "NAME", "PATH", "REQUIRED", "URL"];
+/// The programs whose password follows a short option, as a word of its own.
+const PASSWORD_OPTIONS: [(&str, &str); 7] = [
+    ("cqlsh", "-p"),
+    ("mongo", "-p"),
+    ("mongosh", "-p"),
+    ("redis-cli", "-a"),
+    ("sqlcmd", "-P"),
+    ("sshpass", "-p"),
+    ("valkey-cli", "-a"),
 ];
 /// The further names of credentials in the query of a URL, as object stores and webhooks have them.
-const QUERY_NAMES: [&str; 7] =
-    ["auth", "key", "sig", "signature", "x-amz-credential", "x-amz-signature", "x-goog-signature"];
+const QUERY_NAMES: [&str; 8] =
+    ["auth", "code", "key", "sig", "signature", "x-amz-credential", "x-amz-signature", "x-goog-signature"];
 /// The starts of the placeholders that a run expands in a command.
 const PLACEHOLDERS: [&str; 16] = [
     "{bootstrap}",
@@ -87,7 +108,12 @@ fn has_secret_ending(name: &str) -> bool {
     let last_word = name.rsplit(['-', '_', '.']).next().unwrap_or(name).to_ascii_lowercase();
     // `PWD` is the working directory.
     let is_abbreviation = last_word == "pass" || last_word == "pwd" && name != "PWD";
-    SECRET_ENDINGS.iter().any(|ending| letters.ends_with(ending)) || is_abbreviation
+    let has_secret_word = name.split('_').any(|word| SECRET_WORDS.contains(&word))
+        && !name.rsplit('_').next().is_some_and(|last| WORDS_ABOUT_SECRET.contains(&last));
+    // Google's variable has a path.
+    let has_ending =
+        SECRET_ENDINGS.iter().any(|ending| letters.ends_with(ending)) && name != "GOOGLE_APPLICATION_CREDENTIALS";
+    has_ending || is_abbreviation || has_secret_word
 }
 
 /// Returns whether a variable, an option, a property or a header has the name of a credential.
@@ -254,42 +280,58 @@ fn password_in_login(word: &str, colon: usize) -> Option<SecretSpan> {
     (!is_other).then(|| SecretSpan::new(start..start + length, is_certain))
 }
 
-/// Returns the password in the word after `-u` or `--user`. It may also be the `UID:GID` of `docker run`, or a principal.
-pub(crate) fn password_after_user(option: &str, word: &str) -> Option<Range<usize>> {
-    let (user, _) = word.split_once(':').filter(|_| ["-u", "--user"].contains(&option))?;
-    let is_id = word.chars().all(|symbol| symbol.is_ascii_digit() || symbol == ':');
-    (!is_id && user != "User").then_some(user.len() + 1..word.len())
+/// Returns whether an option is curl's `--user`, or `-u` alone or behind other letters.
+fn is_user_option(option: &str) -> bool {
+    let letters = option.strip_prefix('-').filter(|letters| letters.bytes().all(|byte| byte.is_ascii_alphabetic()));
+    letters.is_some_and(|letters| letters.ends_with('u')) || ["--user", "--proxy-user"].contains(&option)
 }
 
-/// Returns the password in a word of `mysql -pPASSWORD` or `redis-cli -a PASSWORD`. `before` is the command up to the word.
-pub(crate) fn password_of_database_client(before: &str, word: &str) -> Option<Range<usize>> {
-    let command = &before[before.ceil_char_boundary(before.len().saturating_sub(COMMAND_BYTES_MAX))..];
-    if command.ends_with(" -a") && command.contains("redis-cli") {
+/// Returns the password in a login that follows such an option, or is joined to it. The login may also be the `UID:GID` of
+/// `docker run`, or a principal.
+fn password_after_user(option: &str, word: &str) -> Option<Range<usize>> {
+    let joined = || ["--user=", "--proxy-user=", "-u"].into_iter().find_map(|start| word.strip_prefix(start));
+    let login = if is_user_option(option) { word } else { joined()? };
+    let (user, password) = login.split_once(':')?;
+    let is_id = login.chars().all(|symbol| symbol.is_ascii_digit() || symbol == ':');
+    (!is_id && user != "User").then_some(word.len() - password.len()..word.len())
+}
+
+/// Returns the password in a word that only its program marks, as in `mysql -pPASSWORD`, `redis-cli -a PASSWORD` or
+/// `sqlplus ann/PASSWORD@db`.
+fn password_of_program(command: &str, option: &str, word: &str) -> Option<Range<usize>> {
+    let runs = |program: &str| command.split(' ').any(|word| name_at_end(word) == program);
+    if PASSWORD_OPTIONS.iter().any(|(program, own)| option == *own && runs(program)) && !word.starts_with('-') {
         return Some(0..word.len());
     }
     // Docker has the ports of a container behind the same option.
-    let password = word.strip_prefix("-p").filter(|rest| rest.contains(char::is_alphabetic))?;
-    let is_client = |word: &str| ["mariadb", "mysql", "mysqladmin", "mysqldump"].contains(&name_at_end(word));
-    command.split(' ').any(is_client).then_some(word.len() - password.len()..word.len())
+    if let Some(password) = word.strip_prefix("-p").filter(|rest| rest.contains(char::is_alphabetic)) {
+        let is_of_mysql = ["mariadb", "mysql", "mysqladmin", "mysqldump"].into_iter().any(runs);
+        return is_of_mysql.then_some(word.len() - password.len()..word.len());
+    }
+    let (user, _) = word.split_once('/').filter(|(user, _)| !user.is_empty() && user.chars().all(is_of_name))?;
+    let end = word.rfind('@').filter(|at| *at > user.len())?;
+    runs("sqlplus").then_some(user.len() + 1..end)
 }
 
-/// Returns the secret after the option or the scheme of authentication that ends at a space.
+/// Returns the password in a word that has no name of its own. `before` is the command up to the word.
+pub(crate) fn password_in_argument(before: &str, word: &str) -> Option<Range<usize>> {
+    let command = &before[before.ceil_char_boundary(before.len().saturating_sub(COMMAND_BYTES_MAX))..];
+    let option = name_at_end(command);
+    password_after_user(option, word).or_else(|| password_of_program(command, option, word))
+}
+
+/// Returns the secret in the word after a space, if the command or a scheme of authentication before it marks one.
 fn after_word(line: &str, space: usize) -> Option<SecretSpan> {
     let word = name_at_end(&line[..space]);
-    if word == "-a" || line[space..].starts_with(" -p") {
-        let next = value_at(line, space + 1)?;
-        let password = password_of_database_client(&line[..space], &line[next.clone()])?;
-        return Some(SecretSpan::new(next.start + password.start..next.end, false));
-    }
-    if word != "Bearer" && !["-u", "--user"].contains(&word) && !is_secret_option(word) {
+    let is_named = word == "Bearer" || is_secret_option(word);
+    if !is_named && !word.starts_with('-') && word != "sqlplus" && !line[space..].starts_with(" -") {
         return None;
     }
-    let value = value_at(line, space + 1).filter(|value| !line[value.clone()].starts_with('-'))?;
-    let range = match word {
-        "-u" | "--user" => value.start + password_after_user(word, &line[value.clone()])?.start..value.end,
-        _ => value,
-    };
-    Some(SecretSpan::new(range, false))
+    let value = value_at(line, space + 1)?;
+    let text = &line[value.clone()];
+    let part =
+        if is_named && !text.starts_with('-') { 0..text.len() } else { password_in_argument(&line[..space], text)? };
+    Some(SecretSpan::new(value.start + part.start..value.start + part.end, false))
 }
 
 /// Returns the value after the `=` at `sign`, if the name before it is that of a credential.

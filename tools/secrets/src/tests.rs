@@ -30,6 +30,28 @@ fn unmistakable_forms_are_masked_without_being_remembered() {
 }
 
 #[test]
+fn credentials_of_common_programs_are_found_in_a_command_and_in_a_script() {
+    for line in [
+        "curl -su ann:#",
+        "curl -uann:# host",
+        "curl --user=ann:#",
+        "env DB_PASSWORD_PROD=# SECRET_KEY_BASE=# REDISCLI_AUTH=#",
+        "kcat -X ssl.key.pem=# -X sasl.oauthbearer.config=#",
+        "mongosh -u ann -p # db",
+        "sqlcmd -S db -P #",
+        "sqlplus -s ann/#@db",
+        "mysql -h db -p#",
+        "upload AccountKey=# --credentials # --basic-auth # https://host/?code=#",
+    ] {
+        let text = line.replace('#', "made-up-1");
+        assert_eq!(hide_in_command(&words(&Vec::from_iter(text.split(' ')))), line.replace('#', HIDDEN));
+        assert_eq!(hide_in_command(&words(&["sh", "-c", &text])), format!("sh -c {}", line.replace('#', HIDDEN)));
+    }
+    let harmless = "DB_PASSWORD_FILE=/run/db docker run -u 1000:1000 -p 80:80 shop; psql -p 5432";
+    assert_eq!(password_spans(harmless, false), []);
+}
+
+#[test]
 fn words_of_gregor_stay_although_they_resemble_secrets() {
     let mut masks = Masks::default();
     for text in [
