@@ -4,7 +4,8 @@
 //! Such a scenario may name no other file, and it runs a program only in one of these cases:
 //!
 //! - The directory has a valid `stamp`, so the user has run that program here before.
-//! - A scenario of the project has the same command. That one runs, with the values that the directory leaves out.
+//! - A scenario of the project has the same command. That one runs, with the values that the directory leaves out. The
+//!   directory must lie outside the working directory, which could otherwise be the root of the download.
 //! - The user has written `--allow-commands`.
 
 use super::{folder, selection::find_toml_files};
@@ -88,7 +89,9 @@ pub fn load(name: &str) -> Result<ScenarioFile, String> {
         return Ok(file);
     }
 
-    let mut own = scenarios_of_project(path);
+    let is_outside = loading::path_between(Path::new(""), path).starts_with("..");
+    let has_project = is_outside || !is_untrusted(path);
+    let mut own = if has_project { scenarios_of_project(path) } else { Vec::new() };
     let mut unknown = Vec::new();
     for scenario in file.variants.iter_mut().map(|variant| &mut variant.scenario) {
         // Two scenarios may differ only in the values that the directory leaves out.
@@ -99,10 +102,15 @@ pub fn load(name: &str) -> Result<ScenarioFile, String> {
         return Ok(file);
     }
     unknown.dedup();
+    let commands = unknown.join(" or ");
+    let cause = if has_project {
+        format!("no scenario of this project has {commands}")
+    } else {
+        format!("so may the scenarios beside it that have {commands}; a download belongs outside your project")
+    };
     Err(format!(
-        "nothing was run, because {name} may be a stranger's, and no scenario of this project has {}: read that file, \
-         and add {ALLOW_OPTION} if you trust it",
-        unknown.join(" or ")
+        "nothing was run, because {name} may be a stranger's, and {cause}: read that file, and add {ALLOW_OPTION} if you \
+         trust it"
     ))
 }
 

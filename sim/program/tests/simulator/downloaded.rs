@@ -40,6 +40,8 @@ fn no_command_runs_a_program_that_only_a_downloaded_directory_names() {
     // The artifact may have further scenarios.
     project.write("failed/check.toml", &SCENARIO.replace("1\"] }]", "1\"], directory = '..' }]"));
     project.write("failed/gregor-runs/service.toml", SERVICE);
+    // The working directory may itself be the root of the download.
+    project.write("check.toml", SCENARIO);
     project.sim(&format!("show {RUN}"), 0);
     project.sim(&format!("replay {RUN} --out copy"), 1);
 
@@ -62,15 +64,17 @@ fn no_command_runs_a_program_that_only_a_downloaded_directory_names() {
 
 #[test]
 fn program_runs_if_the_user_agrees_or_has_it_in_the_project_or_has_run_it_here() {
-    let (job, project) = with_download();
-    let (_, errors) = project.sim(&format!("pin {RUN} --name kept --allow-commands"), 8);
+    let (job, download) = with_download();
+    let project = Project::new();
+    let run = download.path(RUN).display().to_string();
+    let (_, errors) = project.sim(&format!("pin {run} --name kept --allow-commands"), 8);
     assert!(errors.contains("set TOKEN"), "{errors}");
 
     // In another directory, the same words may mean another program.
     project.write("tests/check.toml", SCENARIO);
-    project.sim(&format!("pin {RUN} --name kept"), 2);
+    project.sim(&format!("pin {run} --name kept"), 2);
     project.write("check.toml", SCENARIO);
-    project.sim(&format!("pin {RUN} --name kept"), 0);
+    project.sim(&format!("pin {run} --name kept"), 0);
     assert_eq!(project.read("executed"), "made-up\n");
 
     job.write("check.toml", &SCENARIO.replace("\"TOKEN=made-up\", ", ""));
