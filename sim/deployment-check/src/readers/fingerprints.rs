@@ -38,7 +38,11 @@ pub(super) fn add_to(gaps: &mut [Gap], files: &[InputFile], context: &Context<'_
         let text = if OF_DOCUMENT.contains(&id.as_str()) {
             document_at(file, origin)
         } else if OF_ENTRY.contains(&id.as_str()) || (value.is_empty() && id != ZONES) {
-            entry_at(file, origin)
+            let entry = entry_at(file, origin);
+            // An alias or a variable takes its text from elsewhere.
+            let sources = [file].into_iter().chain(opened.values()).filter(|_| entry.contains(['*', '$']));
+            let texts = sources.map(|source| joined(&Vec::from_iter(significant_lines(source))));
+            texts.fold(entry.clone(), |all, text| all + &text)
         } else {
             continue;
         };
