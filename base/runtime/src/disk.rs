@@ -328,6 +328,16 @@ impl Disk {
         }
     }
 
+    /// Returns whether an entry was created after its modification time, as by a copy that keeps the times. It does not
+    /// follow a final link.
+    pub fn is_copy(&self, path: &str) -> bool {
+        let compare = |path: &std::path::Path| {
+            let entry = fs::symlink_metadata(path)?;
+            Ok(entry.created()? > entry.modified()?)
+        };
+        either!(&self.0, Backend, real => real.call_at(path, compare).unwrap_or(false), _ => false)
+    }
+
     /// Returns when an entry was last written, created or renamed, in seconds and nanoseconds since 1970. It does not
     /// follow a final link. Returns `None` if the entry is missing, and on a simulated disk.
     pub fn changed_at(&self, path: &str) -> Option<(i64, i64)> {

@@ -636,8 +636,9 @@ fn parse_offset(name: &str) -> Option<Offset> {
     name.parse().ok().filter(|_| is_number).map(Offset)
 }
 
-/// Deletes a file. A missing file is not an error.
+/// Deletes a file, and of a segment that is a symbolic link also the target. A missing file is not an error.
 pub(crate) fn remove_if_present(disk: &Disk, path: &str) -> Result<(), LogError> {
+    crate::directory::remove_segment_behind(disk, path);
     match disk.remove_file(path) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -2,7 +2,7 @@
 
 use crate::ids::TopicName;
 use collections::{SortedMap, SortedSet};
-use protocol::ids::{MetadataOffset, TopicId};
+use protocol::ids::{MetadataOffset, PartitionIndex, TopicId};
 use std::hash::Hasher;
 
 /// The metadata of a topic that an assignment depends on.
@@ -33,7 +33,7 @@ pub trait Topics {
     /// Returns whether the records of a partition that its topic lacks are gone. A restore of the metadata can take
     /// partitions away, and only those of a tiered topic get their records back when they are added again.
     fn has_lost(&self, name: &TopicName, partition: PartitionIndex) -> bool {
-        self.topic(name).is_some_and(|topic| partition.0 as usize >= topic.partitions as usize) && !self.is_tiered(name)
+        self.topic(name).is_some_and(|topic| partition.0 as usize >= topic.partitions) && !self.is_tiered(name)
     }
 
     /// Returns whether a topic has records in the object store.

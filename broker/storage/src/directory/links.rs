@@ -2,7 +2,8 @@
 //!
 //! An operator has made the directory behind the link, and it may have other files, such as `lost+found`. So it stays, and
 //! only the files with the names of a log are removed. A quarantined link is removed days after it was renamed, when that
-//! directory may hold a log that is in use. Then only the link goes.
+//! directory may hold a log that is in use. Then only the link goes. So it does in a copy of a log directory, whose links
+//! lead to the original's records.
 
 use super::{META_PROPERTIES, parse_name};
 use crate::cleaner::{CLEANED_SUFFIX, SWAP_SUFFIX};
@@ -21,20 +22,19 @@ const OFFSET_DIGITS: usize = 20;
 /// What a file's name gains while it is written, replaced or deleted.
 const PASSING_SUFFIXES: [&str; 4] = [".tmp", ".deleted", CLEANED_SUFFIX, SWAP_SUFFIX];
 
-/// Removes the file behind `path`, if that is a link to a segment outside all log directories. Blocks on I/O.
-///
-/// # Errors
-/// On an I/O error.
-pub(crate) fn remove_segment_behind(disk: &Disk, path: &str) -> Result<(), LogError> {
-    let is_segment = path.rsplit('/').next().is_some_and(|name| is_file_of_log(name) && name.contains(".log"));
-    let Some(target) = is_segment.then(|| disk.link_target(path)).flatten() else { return Ok(()) };
-    let (Some(folder), Some(name)) = (target.parent(), target.file_name()) else { return Ok(()) };
+/// Removes the file behind `path`, if that is a link to a segment outside all log directories. Blocks on I/O. An error is
+/// only logged, because it must not keep this disk's own space from being freed.
+pub(crate) fn remove_segment_behind(disk: &Disk, path: &str) {
+    let is_segment = path.rsplit('/').next().is_some_and(|name| name.contains(".log") && is_file_of_log(name));
+    let Some(target) = is_segment.then(|| disk.link_target(path)).flatten() else { return };
+    let (Some(folder), Some(name)) = (target.parent(), target.file_name()) else { return };
     let folder = Disk::real_unchecked(folder);
-    // Another log has that file.
-    if folder.exists(PARTITION_METADATA) {
-        return Ok(());
+    let target = target.display();
+    if folder.exists(PARTITION_METADATA) || disk.is_copy(path) {
+        tracing::warn!(path, %target, "broker removes only the link of a segment: another log may use its target");
+    } else if let Err(error) = folder.remove_file(&name.to_string_lossy()) {
+        tracing::warn!(path, %target, %error, "broker cannot remove the file behind the link of a segment");
     }
-    remove_if_present(&folder, &name.to_string_lossy())
 }
 
 /// Removes the files of a log that lie behind links: that of its directory, and those of its segments. Blocks on I/O.
@@ -53,15 +53,13 @@ pub(super) fn remove_log_behind(disk: &Disk, directory: &str) -> Result<(), LogE
 
     for name in disk.files_behind_links(directory).map_err(|error| LogError::io("list", directory, error))? {
         if is_file_of_log(&name) {
-            let path = format!("{directory}/{name}");
-            remove_segment_behind(disk, &path)?;
-            remove_if_present(disk, &path)?;
+            remove_if_present(disk, &format!("{directory}/{name}"))?;
         }
     }
     Ok(())
 }
 
-/// Returns whether another name leads to the target of `link`, or a log has been put there since the link was renamed.
+/// Returns whether another name leads to the target of `link`, the link is a copy of one, or a log has been put there since the link was renamed.
 fn may_be_in_use(disk: &Disk, link: &str, target: &Path) -> Result<bool, LogError> {
     let entries = disk.list("").map_err(|error| LogError::io("list", disk.root(), error))?;
     let mut others = entries.iter().filter(|entry| entry.is_directory && entry.name != link);
@@ -72,7 +70,7 @@ fn may_be_in_use(disk: &Disk, link: &str, target: &Path) -> Result<bool, LogErro
     let is_partition_directory = has_name_of_log && target.parent().is_some_and(is_log_directory);
 
     let has_newer_log = disk.changed_at(&format!("{link}/{PARTITION_METADATA}")) > disk.changed_at(link);
-    Ok(has_other_link || is_partition_directory || has_newer_log)
+    Ok(has_other_link || is_partition_directory || has_newer_log || disk.is_copy(link))
 }
 
 fn is_file_of_log(mut name: &str) -> bool {
@@ -177,7 +175,13 @@ mod tests {
             reused.create(metadata);
         }
 
-        for fixture in [linked_again, in_log_directory, reused] {
+        // `cp -a` gives the new link the modification time of the original.
+        let copied = Fixture::new();
+        let mut touch = std::process::Command::new("touch");
+        touch.args(["-h", "-t", "200001010000"]).arg(copied.root.path().join("data").join(LINK));
+        assert!(touch.status().unwrap().success());
+
+        for fixture in [linked_again, in_log_directory, reused, copied] {
             assert_eq!(fixture.left_after_removal().len(), OWN.len() + FOREIGN.len());
         }
     }

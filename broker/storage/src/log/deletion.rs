@@ -42,7 +42,6 @@ impl DeletedFiles {
     #[mutant("deleted-file-stays", &self.0[..] => &self.0[1..])]
     pub fn remove(&self, disk: &Disk) -> Result<(), LogError> {
         for path in &self.0[..] {
-            crate::directory::remove_segment_behind(disk, path)?;
             recovery::remove_if_present(disk, path)?;
         }
         Ok(())
