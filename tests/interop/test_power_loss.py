@@ -92,19 +92,19 @@ class Machine:
         self.mount()
 
     def journals(self):
-        return list(self.root.glob("cluster/node-*/data/gregor-journal"))
+        return [path for path in self.root.glob("cluster/node-*/data/gregor-journal") if path.stat().st_size]
 
     def lose_power_during_replay(self):
         """Returns whether a node had read its journal, and had to replay it again."""
         journal = self.root / "cluster/node-1/data/gregor-journal"
-        had_journal = journal.exists()
+        had_journal = journal in self.journals()
         self.start()
         first = psutil.Process(self.processes[1].pid)
         while had_journal and first.io_counters().read_chars < JOURNAL_BYTES:
             time.sleep(0.0005)
         time.sleep(random.uniform(0, 0.02))
         self.lose_power()
-        return had_journal and journal.exists()
+        return had_journal and journal in self.journals()
 
     def doctor(self):
         command = [self.gregor, "doctor", "-b", self.client["bootstrap.servers"]]
@@ -337,7 +337,7 @@ def test_power_loss_takes_records_without_the_replay(start_machine, file_system)
     dump = subprocess.run([machine.gregor, "log", "dump", *segments], capture_output=True, text=True)
     assert dump.returncode == 1 and "lacks records that the journal has" in dump.stderr
     for journal in machine.journals():
-        journal.unlink()
+        journal.write_bytes(b"")
     machine.start()
     machine.wait_until_in_sync()
     broken = load.broken_promises()

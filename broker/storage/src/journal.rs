@@ -14,13 +14,16 @@
 //! - **The journal is optional.** It is created at the first need. While it is missing or full, and for a large write, a log
 //!   syncs its own segment. Only a failure other than a full disk fails the log directory.
 //! - **It does not keep the records of a deleted segment.** Unless later rounds overwrite them within a minute, the file is
-//!   removed, and created again at the next need. A clean shutdown removes it too.
+//!   emptied, and filled again at the next need. A clean shutdown empties it too.
+//! - **The file is never removed.** So a tag without it shows that somebody has separated a log from its journal, and
+//!   that log is not opened.
 
 pub mod format;
 mod replay;
 mod ring;
 
 pub use format::JournalTag;
+pub(crate) use replay::check_present;
 pub use replay::{ReplayedJournals, replay};
 
 use crate::{directory, durability::Durability, error::LogError};
@@ -54,7 +57,7 @@ const SIMULATED_DISCARD_DELAY: Duration = Duration::from_secs(3);
 pub struct Journal {
     disk: Disk,
     state: Lock<JournalState>,
-    /// Held while the file is created, retired or removed.
+    /// Held while the file is created, retired or emptied.
     upkeep: AsyncMutex<()>,
     writer_ended: Notify,
     on_failure: Box<dyn Fn() + Send + Sync>,
@@ -81,7 +84,7 @@ struct JournalState {
 /// Records of deleted segments that the file may have.
 #[derive(Clone, Copy)]
 struct DiscardedRecords {
-    /// When the file is removed, unless the rounds below `first_end` are overwritten by then.
+    /// When the file is emptied, unless the rounds below `first_end` are overwritten by then.
     remove_at: Instant,
     /// The ends of the ring at the first and at the last deletion.
     first_end: u64,
@@ -94,7 +97,7 @@ enum Phase {
     Absent,
     Creating,
     Open,
-    /// It accepts no entries, and is about to be removed.
+    /// It accepts no entries, and is about to be emptied.
     Draining,
     /// The broker shuts down.
     Closed,
@@ -212,7 +215,7 @@ impl Journal {
         }
     }
 
-    /// Retires and removes the file for good. The next sync of the log directory makes the removal durable.
+    /// Retires and empties the file for good. That needs no sync: an entry that returns is right or void.
     ///
     /// # Errors
     /// If the journal has failed. The shutdown is then unclean.
@@ -236,7 +239,7 @@ impl Journal {
             Err(error) => {
                 reachable!("logs sync themselves because the journal cannot be created");
                 tracing::warn!(directory = %self.disk.root(), %error, "cannot create the journal: each log syncs itself");
-                let _ = self.disk.remove_file(JOURNAL);
+                let _ = self.disk.open(JOURNAL, OpenMode::Existing).and_then(|file| file.truncate(0));
                 let mut state = self.state.lock();
                 state.phase = Phase::Absent;
                 state.create_at = Some(time::now() + RETRY_PAUSE);
@@ -251,7 +254,8 @@ impl Journal {
             if !directory::has_room(&disk, size) {
                 return Err(std::io::Error::new(std::io::ErrorKind::StorageFull, "no storage space"));
             }
-            let file = disk.open(JOURNAL, OpenMode::CreateNew)?;
+            let file = disk.open(JOURNAL, OpenMode::Create)?;
+            file.truncate(0)?;
             for _ in 0..size / FILL_BYTES as u64 {
                 file.append(&[0; FILL_BYTES])?;
             }
@@ -363,7 +367,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Retires all entries, removes the file, and goes on in the phase `next`.
+    /// Retires all entries, empties the file, and goes on in the phase `next`.
     async fn remove(&self, next: Phase) -> Result<(), LogError> {
         let _upkeep = self.upkeep.lock().await;
         loop {
@@ -384,8 +388,9 @@ impl Journal {
         self.retire().await?;
 
         let file = self.state.lock().file.take();
-        if file.is_some() {
-            crate::recovery::remove_if_present(&self.disk, JOURNAL).inspect_err(|error| self.fail(error))?;
+        if let Some((file, _)) = file {
+            let emptied = self.disk.blocking(DiskWork::Sync, move || file.truncate(0)).await.flatten();
+            emptied.map_err(|error| LogError::io("truncate", JOURNAL, error)).inspect_err(|error| self.fail(error))?;
         }
         let state = &mut *self.state.lock();
         state.phase = next;

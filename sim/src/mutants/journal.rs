@@ -48,7 +48,7 @@ pub(super) const ALL: &[Mutant] = &[
     Mutant {
         name: "replay-is-not-synced",
         source: "The journal of BookKeeper",
-        about: "a replay removes the journal without a sync of the segments that it has written",
+        about: "a replay empties the journal without a sync of the segments that it has written",
         expected: &["promises_are_durable", "recovery_keeps_synced"],
         seeds_max: 5_000,
     },

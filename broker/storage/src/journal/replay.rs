@@ -2,7 +2,7 @@
 //!
 //! The replay looks for each tag in all log directories, because an operator may have moved or copied a log, and also among
 //! the quarantined logs. It creates no file, and writes nothing behind a hole. It also writes the bytes that a segment seems to
-//! have: after a failed fsync, the kernel serves them from its cache but never stores them. A journal is removed only when
+//! have: after a failed fsync, the kernel serves them from its cache but never stores them. A journal is emptied only when
 //! all its segments are synced, so a crash or an error leaves it for the next start.
 //!
 //! A log was durable up to its last entry, and its recovery is told so. If damage has taken an earlier round, and the
@@ -10,7 +10,7 @@
 
 use super::format::{self, JournalEntry, JournalTag};
 use super::{JOURNAL, sync_all};
-use crate::{error::LogError, recovery::remove_if_present, segment::stem};
+use crate::{error::LogError, segment::stem};
 use collections::SortedMap;
 use protocol::ids::Offset;
 use runtime::disk::{Disk, DiskWork, File, OpenMode};
@@ -43,10 +43,21 @@ struct RestoredSegment {
     durable_offset: Offset,
 }
 
-/// Replays and removes the journals of a broker's log directories. Returns a result for each directory.
+/// Replays and empties the journals of a broker's log directories. Returns a result for each directory.
 pub async fn replay(disks: &[Disk]) -> Vec<ReplayedJournals> {
     let mut results: Vec<_> = disks.iter().map(|_| ReplayedJournals::default()).collect();
-    let with_journal: Vec<usize> = (0..disks.len()).filter(|number| disks[*number].exists(JOURNAL)).collect();
+    let has_entries = |disk: &Disk| {
+        let is_empty = || disk.open(JOURNAL, OpenMode::Existing).and_then(|file| file.is_empty()).unwrap_or(false);
+        disk.exists(JOURNAL) && !is_empty()
+    };
+    let with_journal: Vec<usize> = (0..disks.len()).filter(|number| has_entries(&disks[*number])).collect();
+    if disks.iter().any(|disk| disk.exists(JOURNAL)) {
+        // An operator may have moved a log with its tag to one of the other directories.
+        for disk in disks.iter().filter(|disk| !disk.exists(JOURNAL)) {
+            // Only such a log needs the file, and it reports the lack.
+            let _ = disk.open(JOURNAL, OpenMode::Create);
+        }
+    }
     if with_journal.is_empty() {
         return results;
     }
@@ -123,7 +134,27 @@ async fn replay_one(
 
     sometimes!(segments > 0, "a broker replays its journal");
     tracing::info!(directory = %disks[number].root(), segments, "broker has replayed its journal");
-    remove_if_present(&disks[number], JOURNAL)
+    let own = disks[number].clone();
+    let empty = move || own.open(JOURNAL, OpenMode::Existing)?.truncate(0);
+    blocking(&disks[number], move || empty().map_err(|error| LogError::io("truncate", JOURNAL, error))).await
+}
+
+/// Checks that the log directory of the tag at `path` has a journal, which the replay has thus seen.
+///
+/// # Errors
+/// `Malformed` if it has none. The log may lack committed records, and nothing else would show that.
+pub(crate) fn check_present(disk: &Disk, path: String) -> Result<(), LogError> {
+    match disk.open(JOURNAL, OpenMode::Existing) {
+        Ok(_) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let reason = format!(
+                "the newest records of this log may be only in {JOURNAL}, which its log directory lacks: put that back, \
+                 or delete this file to go on without them"
+            );
+            Err(LogError::Malformed { path, reason })
+        }
+        Err(error) => Err(LogError::io("open", JOURNAL, error)),
+    }
 }
 
 #[mutant("replay-is-not-synced", restored.is_empty() => true)]

@@ -69,9 +69,28 @@ fn replay_restores_records_after_any_number_of_laps() {
             lose_power(&device);
 
             assert_matches_model(&recover(&disk, config(), Offset::ZERO).await.unwrap(), &written.model);
-            assert_eq!(device.files().iter().find(|path| path.ends_with(JOURNAL)), None);
+            assert!(is_empty(&disk));
         });
     }
+}
+
+fn is_empty(disk: &Disk) -> bool {
+    disk.read(JOURNAL).expect("the journal exists").is_empty()
+}
+
+#[test]
+fn log_stays_closed_until_its_journal_is_back() {
+    simulated(1, |disk, device| async move {
+        let mut written = Journaled::new(&disk).await;
+        written.write(5).await;
+        lose_power(&device);
+        disk.rename(JOURNAL, "elsewhere").unwrap();
+        let error = recover(&disk, config(), Offset::ZERO).await.unwrap_err();
+        assert!(error.to_string().contains("put that back"), "{error}");
+
+        disk.rename("elsewhere", JOURNAL).unwrap();
+        assert_matches_model(&recover(&disk, config(), Offset::ZERO).await.unwrap(), &written.model);
+    });
 }
 
 #[test]
@@ -145,7 +164,7 @@ fn failed_replay_keeps_its_journal_and_spares_other_directories() {
         for _ in 0..2 {
             let replayed = journal::replay(&[disk.clone(), other.clone()]).await;
             assert_eq!([replayed[0].failure.is_some(), replayed[1].failure.is_some()], [false, true]);
-            assert_eq!([disk.exists(JOURNAL), other.exists(JOURNAL)], [false, true]);
+            assert_eq!([is_empty(&disk), is_empty(&other)], [true, false]);
         }
     });
 }
@@ -196,7 +215,7 @@ fn failed_sync_of_the_journal_is_reported_and_promises_nothing() {
         assert_eq!(written.log.durable_offset(), Offset(3));
         assert!(written.has_failed.load(Ordering::Relaxed));
         assert!(written.journal.close().await.is_err());
-        assert!(disk.exists(JOURNAL));
+        assert!(!is_empty(&disk));
     });
 }
 
@@ -206,7 +225,7 @@ fn closed_journal_leaves_the_records_in_their_segments() {
         let mut written = Journaled::new(&disk).await;
         written.write(5).await;
         written.journal.close().await.unwrap();
-        assert!(!disk.exists(JOURNAL));
+        assert!(is_empty(&disk));
         assert_eq!(device.durable(SEGMENT), Some(written.model.bytes()));
 
         written.write(1).await;

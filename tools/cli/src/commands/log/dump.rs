@@ -44,17 +44,20 @@ impl SegmentFiles {
 /// The problems found in the files, which are printed at the end.
 pub type DumpProblems = Vec<String>;
 
-/// Returns whether the journal of the log directory has bytes that a segment lacks, as after a power loss.
-fn lacks_journaled_records(segment: &SegmentFiles, folder: &Path) -> io::Result<bool> {
+/// Says if the journal of the log directory has bytes that a segment lacks, as after a power loss, or if it is missing.
+fn journal_problem(segment: &SegmentFiles, folder: &Path) -> io::Result<Option<&'static str>> {
     let files = segment.disk.list("")?;
     let mut tags = files.iter().filter_map(|file| JournalTag::parse(&file.name));
-    let Some(tag) = tags.find(|tag| tag.segment == segment.base_offset) else { return Ok(false) };
-    let Ok(journal) = Disk::real(folder.join("..")).and_then(|disk| disk.read(JOURNAL)) else { return Ok(false) };
+    let Some(tag) = tags.find(|tag| tag.segment == segment.base_offset) else { return Ok(None) };
+    let Ok(journal) = Disk::real(folder.join("..")).and_then(|disk| disk.read(JOURNAL)) else {
+        return Ok(Some("may lack records that only the journal has: put gregor-journal beside its directory"));
+    };
     let file = segment.open("log")?;
-    Ok(format::entries(&journal).iter().filter(|entry| entry.tag_id == tag.id).any(|entry| {
+    let lacks_records = format::entries(&journal).iter().filter(|entry| entry.tag_id == tag.id).any(|entry| {
         let stored = FileSlice { file: file.clone(), position: entry.position, length: entry.batches.len() as u64 };
         !stored.read().is_ok_and(|bytes| bytes == entry.batches)
-    }))
+    });
+    Ok(lacks_records.then_some("lacks records that the journal has: start the node to restore them"))
 }
 
 impl DumpArgs {
@@ -101,8 +104,10 @@ impl DumpArgs {
             stem: stem.into(),
             base_offset: base_offset.map_err(|_| invalid_name())?,
         };
-        if suffix == "log" && lacks_journaled_records(&segment, folder)? {
-            problems.push(format!("{display_path} lacks records that the journal has: start the node to restore them"));
+        if suffix == "log"
+            && let Some(problem) = journal_problem(&segment, folder)?
+        {
+            problems.push(format!("{display_path} {problem}"));
         }
         match suffix {
             "log" => self.segment(&segment, &name, &display_path, out, problems),
