@@ -151,7 +151,7 @@ impl DeliveryState {
 /// Says what has become of the `sent` records up to `last`, for a command that fails although some are delivered.
 fn partial_delivery(sent: u64, delivered: u64, last: &str) -> ChangeFailure {
     ChangeFailure::partly_done(match sent - delivered {
-        0 => format!("all records up to {last} are delivered, and no later one"),
+        0 => format!("all records up to {last} are delivered, and no later one: leave them out when you try again"),
         _ => format!(
             "{delivered} of the {sent} records up to {last} are delivered, and no later one: --verbose lists \
              such lines, and --transactional-id writes all or none"

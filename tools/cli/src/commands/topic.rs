@@ -138,6 +138,8 @@ enum Command {
     Repair(repair::RepairArgs),
     Restore(restore::RestoreArgs),
     /// Delete topics and all of their records
+    ///
+    /// The files stay for `file.delete.delay.ms`, one minute by default, or until a broker that stops before then starts again.
     Delete {
         /// Topics to delete
         #[arg(required = true)]
