@@ -16,7 +16,7 @@
 //! - **It does not keep the records of a deleted segment.** Unless later rounds overwrite them within a minute, the file is
 //!   emptied, and filled again at the next need. A clean shutdown empties it too.
 //! - **The file is never removed.** So a tag without it shows that somebody has separated a log from its journal, and
-//!   that log is not opened.
+//!   its log directory stays offline.
 
 pub mod format;
 mod replay;

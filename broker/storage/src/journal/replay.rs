@@ -139,22 +139,20 @@ async fn replay_one(
     blocking(&disks[number], move || empty().map_err(|error| LogError::io("truncate", JOURNAL, error))).await
 }
 
-/// Checks that the log directory of the tag at `path` has a journal, which the replay has thus seen.
+/// Checks that the log directory of a log with a tag has a journal, which the replay has thus seen.
 ///
 /// # Errors
-/// `Malformed` if it has none. The log may lack committed records, and nothing else would show that.
-pub(crate) fn check_present(disk: &Disk, path: String) -> Result<(), LogError> {
-    match disk.open(JOURNAL, OpenMode::Existing) {
-        Ok(_) => Ok(()),
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            let reason = format!(
-                "the newest records of this log may be only in {JOURNAL}, which its log directory lacks: put that back, \
-                 or delete this file to go on without them"
-            );
-            Err(LogError::Malformed { path, reason })
-        }
-        Err(error) => Err(LogError::io("open", JOURNAL, error)),
-    }
+/// If it has none. The log may lack committed records, and nothing else would show that. The error fails the whole log
+/// directory, whose other logs would otherwise create a new journal.
+pub(crate) fn check_present(disk: &Disk, directory: &str) -> Result<(), LogError> {
+    let explain = |error: std::io::Error| match error.kind() {
+        ErrorKind::NotFound => std::io::Error::other(format!(
+            "it is missing, and may have the newest records of {directory}: put it back, or create it empty to go on \
+             without them"
+        )),
+        _ => error,
+    };
+    disk.open(JOURNAL, OpenMode::Existing).map(drop).map_err(|error| LogError::io("open", JOURNAL, explain(error)))
 }
 
 #[mutant("replay-is-not-synced", restored.is_empty() => true)]

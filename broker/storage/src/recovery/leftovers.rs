@@ -50,7 +50,7 @@ impl LogLoader {
     fn remove_journal_tags(&mut self) -> Result<(), LogError> {
         for marker in &self.markers {
             if matches!(marker, Marker::Journal(_)) {
-                crate::journal::check_present(&self.disk, marker.path(&self.directory))?;
+                crate::journal::check_present(&self.disk, &self.directory)?;
                 marker.remove(&self.disk, &self.directory)?;
                 self.dir_changed = true;
             }

@@ -86,7 +86,7 @@ fn log_stays_closed_until_its_journal_is_back() {
         lose_power(&device);
         disk.rename(JOURNAL, "elsewhere").unwrap();
         let error = recover(&disk, config(), Offset::ZERO).await.unwrap_err();
-        assert!(error.to_string().contains("put that back"), "{error}");
+        assert!(error.is_disk_failure() && error.to_string().contains("put it back"), "{error}");
 
         disk.rename("elsewhere", JOURNAL).unwrap();
         assert_matches_model(&recover(&disk, config(), Offset::ZERO).await.unwrap(), &written.model);
