@@ -158,11 +158,11 @@ fn acceptance_ends_when_the_text_that_it_is_about_changes() {
     let script = |count| format!("kafka-topics --create --topic a --replication-factor {count}");
     let compose =
         |count| format!("services:\n  k:\n    image: apache/kafka\n    post_start:\n      - 0\n      - {count}\n");
-    let alias = |count| format!("x-a: &a /{count}.sh\nservices:\n  k:\n    image: apache/kafka\n    command: *a\n");
+    let alias = |count| format!("x-a: &a [{count}]\nservices:\n  k:\n    image: apache/kafka\n    post_start: *a\n");
     let vendor = |count| format!("{SOUND}\nconfluent.placement=rack-{count}");
     type TextOf<'a> = &'a dyn Fn(u8) -> String;
     let texts: [(&str, &str, TextOf<'_>); 4] = [
-        ("compose.yaml", "command=@", &alias),
+        ("compose.yaml", "post_start=@", &alias),
         ("topics.sh", "unread-file=topics.sh@", &script),
         ("compose.yaml", "post_start=@", &compose),
         ("server.properties", "confluent.placement=@", &vendor),
