@@ -47,6 +47,8 @@ pub(crate) const ENTRY_BYTES_MAX: u64 = 32 << 10;
 /// The file is filled in pieces of this size. The kernel caches a larger piece as one unit, and would write all of it for
 /// each round.
 const FILL_BYTES: usize = format::BLOCK_BYTES;
+/// The most segments that are synced at a time.
+const CONCURRENT_SYNCS_MAX: usize = 16;
 /// The pause after a failed creation.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// How long the records of a deleted segment may wait to be overwritten.
@@ -335,7 +337,7 @@ impl Journal {
 
     fn retire_if_due(self: &Arc<Self>) {
         let mut state = self.state.lock();
-        let is_due = state.file.as_ref().is_some_and(|(_, ring)| ring.is_retirement_due());
+        let is_due = state.file.as_ref().is_some_and(|(_, ring)| ring.is_retirement_due(state.unretired.len()));
         if !is_due || mem::replace(&mut state.is_retiring, true) {
             return;
         }
@@ -353,12 +355,14 @@ impl Journal {
     /// Syncs the segments of all entries so far, and frees the space of their rounds. The caller holds `upkeep`.
     async fn retire(&self) -> Result<(), LogError> {
         self.failure().map_or(Ok(()), Err)?;
-        let (segments, written_to) = {
+        let (segments, written_to, concurrency) = {
             let state = &mut *self.state.lock();
-            (mem::take(&mut state.unretired), state.file.as_ref().map(|(_, ring)| ring.written_to()))
+            let ring = state.file.as_ref().map(|(_, ring)| ring);
+            let concurrency = ring.map_or(1, |ring| ring.concurrent_syncs(state.unretired.len()));
+            (mem::take(&mut state.unretired), ring.map(Ring::written_to), concurrency)
         };
         let syncs = segments.values().map(|segment| segment.log.sync_segment(&segment.file)).collect();
-        sync_all(syncs).await.inspect_err(|error| self.fail(error))?;
+        sync_all(syncs, concurrency).await.inspect_err(|error| self.fail(error))?;
 
         sometimes!(!segments.is_empty(), "the journal retires its entries");
         if let (Some((_, ring)), Some(written_to)) = (&mut self.state.lock().file, written_to) {
@@ -413,10 +417,9 @@ impl Journal {
 }
 
 /// Awaits syncs a few at a time, so that the rounds of the journal get their turn on the disk. Returns the first error.
-async fn sync_all(syncs: Vec<impl Future<Output = Result<(), LogError>>>) -> Result<(), LogError> {
+async fn sync_all(syncs: Vec<impl Future<Output = Result<(), LogError>>>, concurrency: usize) -> Result<(), LogError> {
     use futures_util::stream::{self, StreamExt};
-    const CONCURRENCY: usize = 16;
     // No sync may be dropped, because the kernel reports its error only once.
-    let results: Vec<_> = stream::iter(syncs).buffered(CONCURRENCY).collect().await;
+    let results: Vec<_> = stream::iter(syncs).buffered(concurrency).collect().await;
     results.into_iter().collect()
 }

@@ -9,7 +9,7 @@
 //! segment lacks those bytes, the log therefore counts as damaged, and not as torn.
 
 use super::format::{self, JournalEntry, JournalTag};
-use super::{JOURNAL, sync_all};
+use super::{CONCURRENT_SYNCS_MAX, JOURNAL, sync_all};
 use crate::{error::LogError, segment::stem};
 use collections::SortedMap;
 use protocol::ids::Offset;
@@ -167,7 +167,7 @@ async fn restore_and_sync(
     let own = disk.clone();
     let restored = blocking(disk, move || restore_segments(&own, &journal, &tags)).await?;
     if !restored.is_empty() {
-        sync_all(restored.iter().map(sync).collect()).await?;
+        sync_all(restored.iter().map(sync).collect(), CONCURRENT_SYNCS_MAX).await?;
     }
     Ok(restored)
 }

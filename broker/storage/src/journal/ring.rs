@@ -3,6 +3,10 @@
 //! Positions count all bytes since the file's creation, and wrap only when they become a place in the file. A round is
 //! never split: if it does not fit before the end, it starts the next lap.
 
+/// How much of the journal each segment may fill on average before they are synced. A round waits on the device behind those
+/// syncs, for 50 ms if a dozen segments write a megabyte each.
+const SEGMENT_BYTES_MAX: u64 = 256 << 10;
+
 /// The used and the free space of the file.
 #[derive(Debug)]
 pub(super) struct Ring {
@@ -40,9 +44,15 @@ impl Ring {
         self.written_to
     }
 
-    /// Returns whether the segments should be synced. The later that is, the more entries each of those syncs covers.
-    pub fn is_retirement_due(&self) -> bool {
-        self.written_to - self.retired_to >= self.size / 4 * 3
+    /// Returns whether the `segments` with entries should be synced. The later that is, the more entries each sync covers.
+    pub fn is_retirement_due(&self, segments: usize) -> bool {
+        self.written_to - self.retired_to >= (self.size / 4 * 3).min(SEGMENT_BYTES_MAX * segments.max(1) as u64)
+    }
+
+    /// Returns how many of the `segments` with entries should be synced at a time.
+    pub fn concurrent_syncs(&self, segments: usize) -> usize {
+        let bytes_each = (self.written_to - self.retired_to) / segments.max(1) as u64;
+        ((2 * SEGMENT_BYTES_MAX / bytes_each.max(1)) as usize).clamp(1, super::CONCURRENT_SYNCS_MAX)
     }
 
     /// Returns whether later rounds have replaced all below an earlier value of [`Self::written_to`]. That takes two laps,
@@ -62,6 +72,14 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    #[test]
+    fn few_segments_are_synced_earlier_and_fewer_at_a_time_than_many() {
+        let mut ring = Ring::new(16 << 20);
+        ring.take(3 << 20);
+        assert_eq!([12, 1_000].map(|segments| ring.is_retirement_due(segments)), [true, false]);
+        assert_eq!([1, 12, 1_000].map(|segments| ring.concurrent_syncs(segments)), [1, 2, 16]);
+    }
+
     proptest! {
         /// A length of zero stands for a retirement.
         #[test]
@@ -78,7 +96,7 @@ mod tests {
                     prop_assert!(unretired.iter().all(|old| old.end <= start || start + length <= old.start));
                     unretired.push(start..start + length);
                 } else {
-                    prop_assert!(ring.is_retirement_due(), "{ring:?} would stay full");
+                    prop_assert!(ring.is_retirement_due(1), "{ring:?} would stay full");
                 }
             }
         }
