@@ -24,6 +24,7 @@ const INPUTS: &[&str] = &[
     "base/*/build.rs",
     "base/protocol/messages",
     "broker/*/src",
+    "experiment/*/src",
     "sim/*/src",
     "sim/*/build.rs",
     "tools/*/src",

@@ -1,6 +1,6 @@
 //! Settings of the scenario that can keep a client from a healthy cluster for good.
 //!
-//! Whether they do depends on the run, so `tools/scenario/src/conflicts.rs` cannot reject them. A run that stalls with one
+//! Whether they do depends on the run, so `experiment/scenario/src/conflicts.rs` cannot reject them. A run that stalls with one
 //! still fails, but names the setting and does not blame gregor. The random search draws none of them.
 
 use super::Runner;

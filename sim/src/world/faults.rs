@@ -1,5 +1,5 @@
 //! Fault injection. Each [`FaultKind`] has an [`Injector`] in a file of its own or of its family, and one line in
-//! `injectors!` below. `tools/scenario/src/fault/table.rs` says how to add a fault.
+//! `injectors!` below. `experiment/scenario/src/fault/table.rs` says how to add a fault.
 //!
 //! A fault begins, lasts for a while, and ends; both transitions act only on the [`SimCluster`]. The cluster handles
 //! overlapping faults: it reference-counts blocked links and tracks which nodes are down.

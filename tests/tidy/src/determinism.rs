@@ -95,12 +95,11 @@ const SIMULATED: &[&str] = &[
     "broker/",
     "client/",
     "controller/",
+    "experiment/",
     "node/",
     "sim/checker/",
     "sim/src/",
-    "tools/history/",
     "tools/mirror/",
-    "tools/scenario/",
 ];
 
 /// Something whose result depends on the C library, the processor, or the version or the options of the compiler.

@@ -271,7 +271,7 @@ workload = [{ kind = "produce", topic = "orders" }, { kind = "reassign", topic =
 ```
 
 Save it as `moves.toml`, and run `gregor sim run moves.toml`. [The simulator](../docs/simulator.md) explains how the run is
-checked. `make bless` generates this page from the code in `tools/scenario/src`.
+checked. `make bless` generates this page from the code in `experiment/scenario/src`.
 "#;
 
 const INTERNAL_FAULTS_INTRODUCTION: &str = r#"
