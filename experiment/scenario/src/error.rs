@@ -6,6 +6,7 @@ use toml::{
     Spanned,
     de::{DeTable, DeValue},
 };
+use config_file::properties::FileError;
 
 /// Keys that a user of Kafka may try, each with what to write instead.
 const LIKELY_KEYS: [(&str, &str); 7] = [
@@ -38,6 +39,12 @@ impl fmt::Display for ScenarioError {
             (file, Some(line)) => write!(f, "{file}:{line}: ")?,
         }
         f.write_str(&self.message)
+    }
+}
+
+impl From<FileError> for ScenarioError {
+    fn from(FileError { file, line, message }: FileError) -> Self {
+        Self { file, line, message }
     }
 }
 

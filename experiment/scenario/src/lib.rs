@@ -29,7 +29,6 @@ mod file;
 mod groups;
 pub mod handover;
 mod ignored;
-pub mod image_variables;
 pub mod impact;
 mod key_order;
 mod library;

@@ -11,10 +11,8 @@ pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 
-use crate::{
-    ClientOptions, ClientSettings, Defaults, InvalidValue, PropertyMap, TimeSpan, WorkloadKind, error::unknown,
-    properties::is_security_key,
-};
+use crate::{ClientOptions, ClientSettings, Defaults, InvalidValue, PropertyMap, TimeSpan, WorkloadKind, error::unknown};
+use metadata::config::keys::is_security_key;
 use history::outcomes::OutcomeName;
 use profile::{Behaviour, Profile};
 use schemars::JsonSchema;

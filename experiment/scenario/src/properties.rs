@@ -7,10 +7,7 @@ use crate::{
     version::{ZOOKEEPER_SESSION, check_zookeeper_session},
 };
 use collections::SortedMap;
-use metadata::config::{
-    keys::{self, ConfigScope, KeyTreatment},
-    values::lookup_key,
-};
+use metadata::config::{keys::{self, ConfigScope, KeyTreatment, is_security_key}, values::lookup_key};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use std::{
@@ -116,12 +113,6 @@ const HOST_KEYS: [&str; 21] = [
     "node.id",
     "process.roles",
 ];
-
-/// Returns whether a property of a server or a client concerns key stores, logins or authorization.
-pub(crate) fn is_security_key(name: &str) -> bool {
-    let prefixes = ["authorizer.", "java.security.", "principal.builder.", "sasl.", "security.", "ssl.", "super.users"];
-    prefixes.iter().any(|prefix| name.starts_with(prefix))
-}
 
 /// What a table of properties configures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

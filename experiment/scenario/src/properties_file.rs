@@ -1,102 +1,17 @@
-//! Pure. Recognizes a file that is given as the properties of a Kafka server or client, but is something else.
-//!
-//! Java's syntax accepts any text, and Kafka ignores unknown keys. A Compose file would therefore configure nothing, and
-//! a run would answer for the defaults. No message quotes an unknown key, which may be a part of a secret.
+//! Pure. Recognizes a properties file that is given for a Kafka server or client, but is for another program. Kafka ignores
+//! unknown keys, so a run would answer for the defaults.
 
 use crate::{
     Library, ScenarioError,
     clients::keys::ClientKeys,
-    properties::{KeyUse, PropertyOwner, is_security_key},
+    properties::{KeyUse, PropertyOwner},
 };
-use metadata::config::file;
-
-/// The number of a line, its key and its value.
-pub type PropertyLine = (usize, String, String);
+use config_file::properties::{self, PropertyLine};
+use metadata::config::keys::is_security_key;
 
 const ANY_CLIENT: PropertyOwner = PropertyOwner::Client(ClientKeys::all_of(None));
-/// Follows the name of a value in which the reader of the file has replaced a byte.
-pub(crate) const NOT_UTF_8: &str = "is not UTF-8: save the file as UTF-8";
 /// The start of the keys with which a client's serializers reach a schema registry.
 const REGISTRY_PREFIXES: [&str; 3] = ["schema.registry.", "basic.auth.", "bearer.auth."];
-const OTHER_SYNTAX: &str = "this is not a line of a properties file: write each Kafka property as KEY=VALUE, and end a \
-                            continued line with a backslash";
-
-/// Returns the properties of a file without its headings, such as `[kafka]` or a line of dashes. Kafka takes those for
-/// unknown keys, and ignores them.
-///
-/// # Errors
-/// An escape is invalid, or the file is UTF-16 without a byte order mark.
-pub fn parse(path: &str, text: &str) -> Result<Vec<PropertyLine>, ScenarioError> {
-    let error = |line, message| ScenarioError { file: path.into(), line, message };
-    let lines = file::parse_lines(text).map_err(|message| error(None, message))?;
-    for (_, name, value) in &lines {
-        secrets::remember_setting(name, value);
-    }
-    if !lines.iter().any(|(_, name, _)| is_kafka_key(name)) {
-        return match lines.iter().find(|(_, name, _)| name.contains('\0')) {
-            Some((line, ..)) => Err(error(Some(*line), format!("this line {NOT_UTF_8}"))),
-            None => Ok(lines),
-        };
-    }
-
-    let written: Vec<&str> = text.lines().collect();
-    let properties = (0..lines.len()).filter(|index| !is_heading(&written, &lines, *index));
-    Ok(properties.map(|index| lines[index].clone()).collect())
-}
-
-/// Returns whether the line at `index` only divides the file, and says nothing about the lines around it.
-fn is_heading(written: &[&str], lines: &[PropertyLine], index: usize) -> bool {
-    let text_of = |(line, ..): &PropertyLine| written.get(line - 1).copied().unwrap_or_default();
-    let indentation = |line| text_of(line).len() - text_of(line).trim_start().len();
-    let before = &lines[..index];
-    let after = &lines[index + 1..];
-    let line @ (_, name, _) = &lines[index];
-    let text = text_of(line).trim();
-
-    if text.starts_with("//") || text.starts_with("; ") {
-        return true;
-    }
-    if text.starts_with('[') && text.ends_with(']') {
-        // Sections that set the same key are for a program that tells them apart.
-        return !after.iter().any(|(_, later, _)| is_kafka_key(later) && before.iter().any(|(_, it, _)| it == later));
-    }
-    let may_be_property = text.contains('=') || name.trim_end_matches('.').contains('.') || is_kafka_key(name);
-    let opens_block = text.contains(':') && after.first().is_some_and(|next| indentation(next) > indentation(line));
-    let belongs_to_value = before.last().is_some_and(|(.., value)| value.trim_end().ends_with(','))
-        || before.iter().any(|(.., value)| value.starts_with("<<"));
-    !may_be_property && !opens_block && !belongs_to_value && !text.starts_with(['{', '<', '"', '\''])
-}
-
-/// Checks that the values of the keys that the caller uses could be decoded.
-///
-/// # Errors
-/// Names the first line that could not, without its value.
-pub fn check_decoded(path: &str, lines: &[PropertyLine], is_used: impl Fn(&str) -> bool) -> Result<(), ScenarioError> {
-    let is_damaged = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
-    for (line, name, value) in lines {
-        // A no-break space of Windows beside a key would turn it into an unknown one.
-        let key = name.trim_matches(char::REPLACEMENT_CHARACTER);
-        if (is_damaged(name) || is_damaged(value)) && is_used(key) {
-            return Err(ScenarioError { file: path.into(), line: Some(*line), message: format!("{key} {NOT_UTF_8}") });
-        }
-    }
-    Ok(())
-}
-
-/// Parses the file of a real server or client. As in Kafka, it may have any lines beside its properties.
-///
-/// # Errors
-/// An escape is invalid, a value of Kafka's cannot be decoded, or the file has another syntax and no property of Kafka's.
-pub fn parse_leniently(path: &str, text: &str) -> Result<Vec<PropertyLine>, ScenarioError> {
-    let error = |line, message| ScenarioError { file: path.into(), line, message };
-    let lines = parse(path, text)?;
-    check_decoded(path, &lines, is_read_by_gregor)?;
-    let has_property = lines.iter().any(|(_, name, _)| is_kafka_key(name));
-    if !has_property && let Some(line) = line_in_other_syntax(text, &lines) {
-        return Err(error(Some(line), OTHER_SYNTAX.into()));
-    }
-    Ok(lines)
-}
 
 /// Parses a `server.properties` whose cluster a test is to reproduce.
 ///
@@ -109,11 +24,9 @@ pub fn parse_for_server(path: &str, text: &str) -> Result<Vec<PropertyLine>, Sce
 /// Like [`parse_for_server`], for a server or a client.
 pub(crate) fn parse_for(owner: PropertyOwner, path: &str, text: &str) -> Result<Vec<PropertyLine>, ScenarioError> {
     let error = |line, message| ScenarioError { file: path.into(), line, message };
-    let lines = parse(path, text)?;
-    if let Some(line) = line_in_other_syntax(text, &lines) {
-        return Err(error(Some(line), OTHER_SYNTAX.into()));
-    }
-    check_decoded(path, &lines, |name| owner.classify(name) == KeyUse::Used)?;
+    let lines = properties::parse(path, text, is_kafka_key)?;
+    properties::check_syntax(path, text, &lines, is_kafka_key)?;
+    properties::check_decoded(path, &lines, |name| owner.classify(name) == KeyUse::Used)?;
     if let Some((line, ..)) = lines.iter().find(|(_, name, _)| name.starts_with("KAFKA_")) {
         let message = "this is an environment variable: write its property, such as log.dirs for KAFKA_LOG_DIRS";
         return Err(error(Some(*line), message.into()));
@@ -129,13 +42,8 @@ fn has_key(owner: PropertyOwner, name: &str) -> bool {
 }
 
 /// Returns whether a server or a client has the property.
-pub(crate) fn is_kafka_key(name: &str) -> bool {
+pub fn is_kafka_key(name: &str) -> bool {
     has_key(PropertyOwner::Server, name) || has_key(ANY_CLIENT, name)
-}
-
-/// Returns whether a real node or a command may use the value of a property.
-pub fn is_read_by_gregor(name: &str) -> bool {
-    is_kafka_key(name) || is_security_key(name)
 }
 
 /// Returns whether a producer of any library has the property.
@@ -159,25 +67,8 @@ fn has_client_key(keys: ClientKeys, name: &str) -> bool {
 /// # Errors
 /// A line has another syntax, such as YAML.
 pub fn check_syntax(path: &str, text: &str) -> Result<(), ScenarioError> {
-    match line_in_other_syntax(text, &parse(path, text)?) {
-        None => Ok(()),
-        line => Err(ScenarioError { file: path.into(), line, message: OTHER_SYNTAX.into() }),
-    }
-}
-
-/// Returns the first line that belongs to YAML, JSON, XML, Terraform, a script or prose. Such a file may embed
-/// properties, but what surrounds them matters too.
-fn line_in_other_syntax(text: &str, lines: &[PropertyLine]) -> Option<usize> {
-    let written: Vec<&str> = text.lines().collect();
-    for (line, name, _) in lines {
-        let is_assigned =
-            written.get(line - 1).and_then(|text| text.split_once('=')).is_some_and(|(key, _)| key.trim() == name);
-        let may_be_property = is_assigned || name.contains('.') || is_kafka_key(name);
-        if !may_be_property || name.starts_with(['{', '[', '<', '"', '\'']) {
-            return Some(*line);
-        }
-    }
-    None
+    let lines = properties::parse(path, text, is_kafka_key)?;
+    Ok(properties::check_syntax(path, text, &lines, is_kafka_key)?)
 }
 
 /// Returns a line that shows that a properties file is not for `owner`, and why.
@@ -225,6 +116,8 @@ fn sign_of_other_program(owner: PropertyOwner, lines: &[PropertyLine]) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
+    use config_file::properties::OTHER_SYNTAX;
+    use metadata::config::file;
 
     const COMPOSE: &str = "services:\n  broker:\n    environment:\n      KAFKA_MIN_INSYNC_REPLICAS: 1";
 
@@ -285,14 +178,8 @@ mod tests {
     #[test]
     fn value_that_cannot_be_decoded_is_refused_only_where_it_is_used() {
         let text = "# \u{fffd}\nowner=\u{fffd}\nnode.id=1\nlistener.name.a.plain.sasl.jaas.config=gr\u{fffd}n";
-        let error = parse_leniently("file", text).unwrap_err();
-        assert_eq!(
-            (error.line, error.message),
-            (Some(4), format!("listener.name.a.plain.sasl.jaas.config {NOT_UTF_8}"))
-        );
         assert!(parse_for_server("file", text).is_ok(), "a run uses no password");
         assert_eq!(parse_for_server("file", "node.id=1\n\u{fffd}min.insync.replicas=2").unwrap_err().line, Some(2));
-        assert!(parse_leniently("file", "a\0=\0b\0").unwrap_err().message.ends_with(NOT_UTF_8));
     }
 
     #[test]
@@ -302,10 +189,4 @@ mod tests {
         }
     }
 
-    #[test]
-    fn real_node_refuses_other_syntax_only_without_any_property() {
-        assert!(parse_leniently("file", COMPOSE).is_err());
-        assert!(parse_leniently("file", "[default]\nbootstrap.servers=a:9092").is_ok());
-        assert!(parse_leniently("file", "schema.registry.url=http://a").is_ok());
-    }
 }

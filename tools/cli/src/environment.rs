@@ -6,8 +6,8 @@ use metadata::config::{
     file,
     keys::{self, ConfigScope},
 };
-use scenario::image_variables::PREFIX;
-pub use scenario::image_variables::{SINGLE_REPLICA_DEFAULTS, is_bitnami, property};
+use config_file::image_variables::PREFIX;
+pub use config_file::image_variables::{SINGLE_REPLICA_DEFAULTS, is_bitnami, property};
 
 /// The directory in which the image looks for the files of [`SECRET_FILES`].
 pub const SECRETS_DIRECTORY: &str = "/etc/kafka/secrets";

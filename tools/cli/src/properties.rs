@@ -3,7 +3,8 @@
 use crate::output::CliError;
 pub use metadata::config::file::split_list;
 use runtime::text;
-use scenario::properties_file::{self, PropertyLine};
+use scenario::properties_file;
+use config_file::properties::{PropertyLine, KeyTest, parse_leniently};
 use std::path::Path;
 
 /// Reads a properties file and returns its pairs in order. A repeated key is returned each time.
@@ -11,15 +12,16 @@ use std::path::Path;
 /// # Errors
 /// The file does not exist, cannot be read, contains an invalid escape or a value that is not UTF-8, or is plainly no properties file.
 pub fn read(path: &Path) -> Result<Vec<(String, String)>, CliError> {
-    Ok(read_lines(path)?.into_iter().map(|(_, key, value)| (key, value)).collect())
+    Ok(read_lines(path, properties_file::is_kafka_key)?.into_iter().map(|(_, key, value)| (key, value)).collect())
 }
 
-/// Like [`read`], with the line number of each pair.
+/// Like [`read`], for a program with these keys, and with the line number of each pair.
 ///
 /// # Errors
 /// The same as [`read`].
-pub fn read_lines(path: &Path) -> Result<Vec<PropertyLine>, CliError> {
-    let lines = properties_file::parse_leniently(&path.to_string_lossy(), &text::read(path).map_err(CliError::usage)?);
+pub fn read_lines(path: &Path, is_kafka_key: KeyTest) -> Result<Vec<PropertyLine>, CliError> {
+    let text = text::read(path).map_err(CliError::usage)?;
+    let lines = parse_leniently(&path.to_string_lossy(), &text, is_kafka_key);
     lines.map_err(|error| CliError::new(error.to_string()))
 }
 

@@ -264,6 +264,12 @@ pub fn all(scope: ConfigScope) -> impl Iterator<Item = &'static ConfigKey> {
     tables(scope).iter().copied().flatten()
 }
 
+/// Returns whether a property of a server or a client concerns key stores, logins or authorization.
+pub fn is_security_key(name: &str) -> bool {
+    let prefixes = ["authorizer.", "java.security.", "principal.builder.", "sasl.", "security.", "ssl.", "super.users"];
+    prefixes.iter().any(|prefix| name.starts_with(prefix))
+}
+
 /// Looks up a key by name within a scope.
 pub fn find(scope: ConfigScope, name: &str) -> Option<&'static ConfigKey> {
     let find_in =

@@ -9,18 +9,16 @@ use super::{
 };
 use crate::model::{Client, ClientName, ClientRole, Declaration, Gap, Origin, PropertyOwner, Setting, Settings, kind};
 use metadata::config::file;
-use scenario::{
-    ScenarioError,
-    properties_file::{self, PropertyLine},
-};
+use scenario::{ScenarioError, properties_file};
+use config_file::properties::PropertyLine;
 
 /// Web pages and joined files leave these in a text.
 const ZERO_WIDTH: [char; 2] = ['\u{200b}', '\u{feff}'];
 
 /// Returns the last value of each key.
 pub(super) fn parse(path: &str, text: &str) -> Result<Settings, ScenarioError> {
-    let lines = properties_file::parse(path, text)?;
-    properties_file::check_decoded(path, &lines, keys::matters)?;
+    let lines = config_file::properties::parse(path, text, properties_file::is_kafka_key)?;
+    config_file::properties::check_decoded(path, &lines, keys::matters)?;
     Ok(to_settings(path, lines))
 }
 

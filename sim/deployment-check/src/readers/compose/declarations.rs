@@ -5,7 +5,7 @@ use crate::{
     model::{Basis, Declaration, Gap, PropertyOwner, Setting, kind, path},
     readers::{Context, file_name, keys, refusal, unread},
 };
-use scenario::image_variables;
+use config_file::image_variables;
 
 /// The words in those of Spring's keys that are addresses, names, formats, logins or monitoring, without their punctuation.
 const SPRING_HARMLESS: [&str; 17] = [

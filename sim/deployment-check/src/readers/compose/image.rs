@@ -4,7 +4,7 @@ use crate::readers::{
     nodes::{version_numbers, version_text},
     storage::DEFAULT_DIRECTORY,
 };
-use scenario::image_variables;
+use config_file::image_variables;
 
 /// The properties that Bitnami's image also takes from a variable without `CFG_`
 /// (`kafka_create_alias_environment_variables`). `min.insync.replicas` is not among them.

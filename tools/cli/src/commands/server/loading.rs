@@ -4,6 +4,7 @@ use super::zookeeper;
 use crate::{config_providers::ConfigProviders, environment, output::CliError, properties};
 use metadata::config::{ConfigError, Properties, Property, PropertyOrigin, broker_keys};
 use std::path::Path;
+use config_file::properties::is_server_key;
 
 /// One key with its value, as the user wrote them.
 struct Setting<'a> {
@@ -26,7 +27,7 @@ enum SettingSource<'a> {
 pub fn load(file: Option<&Path>, overrides: &[String]) -> Result<Properties, CliError> {
     let mut settings = Vec::new();
     if let Some(file) = file {
-        let lines = properties::read_lines(file)?.into_iter();
+        let lines = properties::read_lines(file, is_server_key)?.into_iter();
         settings.extend(lines.map(|(line, key, value)| Setting {
             key,
             value,
@@ -111,7 +112,7 @@ fn from_environment<'a>() -> Result<Vec<Setting<'a>>, CliError> {
     for (variable, value) in &variables {
         let Some(key) = environment::property(variable).filter(|key| !key.is_empty()) else { continue };
         let invalid = |reason| CliError::new(format!("environment variable {variable}: {reason}"));
-        if !runtime::text::is_intact(value) && scenario::properties_file::is_read_by_gregor(&key) {
+        if !runtime::text::is_intact(value) && is_server_key(&key) {
             return Err(invalid("the value is not UTF-8: convert it".into()));
         }
         settings.push(setting(&key, &environment::value(value).map_err(invalid)?, variable));
