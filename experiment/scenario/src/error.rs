@@ -1,12 +1,12 @@
 //! Pure. Errors in scenario files: where they are, and what to write instead.
 
+use config_file::properties::FileError;
 use protocol::wording;
 use std::fmt;
 use toml::{
     Spanned,
     de::{DeTable, DeValue},
 };
-use config_file::properties::FileError;
 
 /// Keys that a user of Kafka may try, each with what to write instead.
 const LIKELY_KEYS: [(&str, &str); 7] = [

@@ -6,9 +6,18 @@
 //!
 //! The resulting scenarios need no other file and hold no address or credential, so a copy of one replays anywhere.
 
-use crate::{ClientSettings, Defaults, InvalidValue, Library, Matrix, PropertyMap, Scenario, ScenarioError, TopicInput, Workload, assertion::Assertion, error::unknown, ignored::{IgnoredProperties, NoEffect, SettingPath, settings_in}, properties::PropertyOwner, properties_file::{self, is_kafka_key}, size};
-use config_file::properties::NOT_UTF_8;
+use crate::{
+    ClientSettings, Defaults, InvalidValue, Library, Matrix, PropertyMap, Scenario, ScenarioError, TopicInput,
+    Workload,
+    assertion::Assertion,
+    error::unknown,
+    ignored::{IgnoredProperties, NoEffect, SettingPath, settings_in},
+    properties::PropertyOwner,
+    properties_file::{self, is_kafka_key},
+    size,
+};
 use collections::{SortedMap, SortedSet};
+use config_file::properties::NOT_UTF_8;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use toml::de::{DeTable, Deserializer};

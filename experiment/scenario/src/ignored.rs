@@ -3,9 +3,16 @@
 //! A setting has no effect if the run supplies its own value, does not model it, or if the rest of the scenario
 //! overrides or disables it. A limit that a run merely does not reach, such as a long retention, does have an effect.
 
-use crate::{Defaults, DeliverySemantics, ProduceWorkload, PropertyMap, Scenario, ServiceWorkload, TopicSpec, Workload, WorkloadKind, cluster::{OPEN_PROPERTY, RACK_PROPERTY}, open_question::{OpenQuestion, server_keys}, properties::{KeyUse, PropertyOwner, flatten}, schema};
-use metadata::config::keys::is_security_key;
+use crate::{
+    Defaults, DeliverySemantics, ProduceWorkload, PropertyMap, Scenario, ServiceWorkload, TopicSpec, Workload,
+    WorkloadKind,
+    cluster::{OPEN_PROPERTY, RACK_PROPERTY},
+    open_question::{OpenQuestion, server_keys},
+    properties::{KeyUse, PropertyOwner, flatten},
+    schema,
+};
 use collections::{SortedMap, SortedSet};
+use metadata::config::keys::is_security_key;
 use metadata::config::keys::{self, ConfigScope};
 use metadata::config::{broker_keys, topic_keys};
 use protocol::wording::counted_as;

@@ -11,9 +11,11 @@ pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 
-use crate::{ClientOptions, ClientSettings, Defaults, InvalidValue, PropertyMap, TimeSpan, WorkloadKind, error::unknown};
-use metadata::config::keys::is_security_key;
+use crate::{
+    ClientOptions, ClientSettings, Defaults, InvalidValue, PropertyMap, TimeSpan, WorkloadKind, error::unknown,
+};
 use history::outcomes::OutcomeName;
+use metadata::config::keys::is_security_key;
 use profile::{Behaviour, Profile};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};

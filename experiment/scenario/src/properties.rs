@@ -7,7 +7,10 @@ use crate::{
     version::{ZOOKEEPER_SESSION, check_zookeeper_session},
 };
 use collections::SortedMap;
-use metadata::config::{keys::{self, ConfigScope, KeyTreatment, is_security_key}, values::lookup_key};
+use metadata::config::{
+    keys::{self, ConfigScope, KeyTreatment, is_security_key},
+    values::lookup_key,
+};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use std::{

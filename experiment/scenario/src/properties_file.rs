@@ -188,5 +188,4 @@ mod tests {
             assert_eq!(parse_for(ANY_CLIENT, "file", text).unwrap().len(), 2);
         }
     }
-
 }

@@ -1,8 +1,7 @@
 //! Executes the commands of a scenario's assertions, which read the [history](crate::run_history) of a run.
 
 use crate::{
-    batch::{driver::PROCESS_FAILURE, interruption::EXIT_INTERRUPTED},
-    failure,
+    failure::{self, PROCESS_FAILURE},
     references::Secrets,
     run_history,
 };
@@ -26,6 +25,9 @@ use std::{
     process::{Child, Command, ExitStatus},
     time::Duration,
 };
+
+/// The exit code that a shell reports for a process which Ctrl-C has ended.
+pub const EXIT_INTERRUPTED: u8 = 130;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -9,10 +9,18 @@ use sim::{
     recording::{
         FailureSubject, RecordedEvent, SIMULATOR, cluster_state::ClusterState, filter::RunFilter, names::HostNames,
     },
-    run::{FailureKind, Finding, RunOutcome},
+    run::{FailureKind, Finding, RunFailure, RunOutcome},
     time::{SimTime, in_seconds},
 };
 use std::{ops::Range, time::Duration};
+
+/// The name of the failure of a run whose process crashed or was killed.
+pub const PROCESS_FAILURE: &str = "process";
+
+/// Returns the failure of a run whose process ended without a result.
+pub fn process_failure(outcome: &RunOutcome) -> Option<&RunFailure> {
+    outcome.failure.as_ref().filter(|failure| failure.name == PROCESS_FAILURE)
+}
 
 /// A failed assertion is shown with so many of the last faults and operations, and so many of the last decisions.
 const FAULTS_MAX: usize = 4;

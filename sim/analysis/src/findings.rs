@@ -1,5 +1,5 @@
 //! Pure. Explains the outcomes of a run in sentences: what happened to which records, and why. It gives no advice,
-//! which only another run can confirm (`batch::advice`).
+//! which only another run can confirm (`sim/batch/src/advice.rs`).
 //!
 //! Outages, duplicates and reprocessed records are explained by a chain of the decisions that the run has recorded
 //! (`sim/analysis/src/findings/chain.rs`). Where those do not lead to the harm, a finding has the facts and no cause.

@@ -1,9 +1,8 @@
-//! What stands above the simulator's engine: it explains a run, shows it, and executes many runs.
+//! What stands above the simulator's engine: it explains a run, and shows it.
 //!
 //! The engine gives a recording and a verdict. The [`event_log`], the [`state`], the [`run_history`], the [`trace`] and
 //! the [`report`] are views of that recording, and only they turn its facts into text.
 
-pub mod batch;
 pub mod check_command;
 pub mod event_log;
 pub mod failure;

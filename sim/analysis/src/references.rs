@@ -167,7 +167,7 @@ fn split_at_reference(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 /// Returns whether a stored text is a written one with references in place of some of its parts.
-pub(crate) fn stands_for(stored: &str, written: &str) -> bool {
+pub fn stands_for(stored: &str, written: &str) -> bool {
     let Some((before, _, mut stored)) = split_at_reference(stored) else { return stored == written };
     let Some(mut written) = written.strip_prefix(before) else { return false };
     while let Some((between, _, after)) = split_at_reference(stored) {
@@ -184,7 +184,7 @@ fn commands_of(service: &mut ServiceWorkload) -> [&mut Vec<String>; 6] {
 }
 
 /// Returns all texts that may have references, by their keys.
-pub(crate) fn texts_of(service: &mut ServiceWorkload) -> [&mut [String]; 10] {
+pub fn texts_of(service: &mut ServiceWorkload) -> [&mut [String]; 10] {
     let ServiceWorkload {
         command,
         input_command,

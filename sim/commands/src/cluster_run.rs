@@ -17,13 +17,13 @@ mod with_service;
 pub use with_command::{load_for_test, play_during};
 
 use crate::commands::{
-    batch::EXIT_INCONCLUSIVE,
+    batch_command::EXIT_INCONCLUSIVE,
     batch_report::HOW_TO_WAIVE,
     checklist::{self, CheckedItem},
     results,
     trust::TrustArgs,
 };
-use analysis::batch::downloaded;
+use batch::downloaded;
 use cli::output::{CliError, OutputFormat, print_json};
 use judgement::HistoryRecorder;
 use open_questions::Participants;

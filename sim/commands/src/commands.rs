@@ -1,16 +1,14 @@
 //! The subcommands of `gregor sim`. Each has one variant in [`SimCommand`] and one match arm in its `dispatch`.
 
-use analysis::{
-    batch::{BatchError, driver, folder, interruption},
-    check_command, failure,
-};
+use analysis::{check_command, failure};
+use batch::{BatchError, driver, folder, interruption};
 use clap::Subcommand;
 use cli::output::CliError;
 use sim::{mutants, run::RunOptions, scenario::schema, search::token::SimJob, time::SimTime};
 use std::{ops::Range, path::PathBuf, process::ExitCode};
 
 mod advice;
-pub(crate) mod batch;
+pub(crate) mod batch_command;
 pub(crate) mod batch_report;
 mod check;
 pub(crate) mod checklist;

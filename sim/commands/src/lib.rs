@@ -1,5 +1,5 @@
 //! The commands that need the simulator: `gregor sim`, `gregor cluster run` and `gregor test --scenario`. They parse
-//! arguments and print results; `analysis::batch`, `deployment-check` and `service-testing` do the work of `gregor sim`.
+//! arguments and print results; `batch`, `deployment-check` and `service-testing` do the work of `gregor sim`.
 
 // They escape what they print.
 #[macro_use(eprint, eprintln, print, println)]

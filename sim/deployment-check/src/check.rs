@@ -16,7 +16,8 @@ use crate::{
     unnamed_library,
     verdict::{CheckVerdict, shortfalls},
 };
-use analysis::{batch::BatchError, report::text::wrap};
+use analysis::report::text::wrap;
+use batch::BatchError;
 use scenario::advice::Trial;
 
 /// All that a user asks of a check.

@@ -38,7 +38,7 @@ use crate::{
     runs::{CheckedFailure, Executor, PricedChanges, RunSettings},
     standard::{StandardFailure, catalog},
 };
-use analysis::batch::{BatchError, advice::AdviceCase};
+use batch::{BatchError, advice::AdviceCase};
 use changes::SettingChange;
 use collections::{SortedMap, SortedSet};
 use differences::{CheckedSide, Difference};

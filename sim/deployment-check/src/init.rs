@@ -11,7 +11,7 @@ use crate::{
     plan::{CheckOptions, CheckPlan},
 };
 use administration::{escaping, shell};
-use analysis::batch::{BatchError, folder};
+use batch::{BatchError, folder};
 use checks::ProjectChecks;
 use protocol::wording::counted;
 use runtime::task::block_on_real;

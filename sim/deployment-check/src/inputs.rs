@@ -11,7 +11,7 @@ use crate::{
     model::Deployment,
     readers::{self, EncodingMark, FileRole, InputFile, ReadOptions, Reading},
 };
-use analysis::batch::{BatchError, folder};
+use batch::{BatchError, folder};
 use collections::SortedSet;
 use runtime::{
     disk::Disk,

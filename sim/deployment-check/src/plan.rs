@@ -40,8 +40,8 @@ use crate::{
     model::{Deployment, Gap, Origin, Setting},
     standard::{FailureScope, FaultLengths},
 };
-use analysis::batch::BatchError;
 use applications::Application;
+use batch::BatchError;
 use collections::{SortedMap, SortedSet};
 use metadata::config::broker_keys;
 use protocol::topic_name::OFFSETS_TOPIC;

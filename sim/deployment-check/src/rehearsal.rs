@@ -14,7 +14,7 @@ use administration::{
     placement::{self, PlanScope, ReplicaAssignment, ThrottleRate},
     text::format_bytes,
 };
-use analysis::batch::BatchError;
+use batch::BatchError;
 use client::{BrokerId, PartitionName};
 use collections::SortedMap;
 use protocol::{

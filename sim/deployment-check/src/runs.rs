@@ -11,7 +11,7 @@ use crate::{
     plan::CheckPlan,
     standard::{FaultLengths, StandardFailure, catalog},
 };
-use analysis::batch::{
+use batch::{
     BatchError,
     advice::{self, AdviceCase},
     runner::{self, CachingRunner},

@@ -10,7 +10,7 @@ use crate::{
     standard::{FaultLengths, catalog},
     verdict::{CheckStatus, CheckVerdict},
 };
-use analysis::batch::BatchError;
+use batch::BatchError;
 use collections::SortedSet;
 use scenario::{Library, open_question::OpenQuestion};
 

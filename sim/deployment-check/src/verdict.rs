@@ -10,7 +10,7 @@ use crate::{
     standard::Failure,
 };
 use analysis::{
-    batch::driver,
+    failure::process_failure,
     report::text::{quoted, wrap},
 };
 use collections::SortedSet;
@@ -124,7 +124,7 @@ impl CheckVerdict {
         let mut unfinished = Vec::from_iter(unfinished);
         unfinished.dedup();
         let unfinished = unfinished.join(", ");
-        let (status, reason) = if runs().any(|run| driver::process_failure(run).is_some()) {
+        let (status, reason) = if runs().any(|run| process_failure(run).is_some()) {
             (CheckStatus::Error, format!("no result for {unfinished}"))
         } else if runs().any(|run| run.violations() > 0) {
             (CheckStatus::Bug, format!("no result for {unfinished}"))

@@ -1,13 +1,11 @@
 //! Runs with a user's service. Each has its own process and takes real time, and only its recording repeats it exactly.
 
 use crate::{LiveFiles, Recording, harness::RunStatus, oracle};
-use analysis::{
-    batch::{
-        BatchError,
-        driver::{self, JobResult, ProcessOptions},
-        folder,
-    },
-    references::without_secrets,
+use analysis::references::without_secrets;
+use batch::{
+    BatchError,
+    driver::{self, JobResult, ProcessOptions},
+    folder,
 };
 use collections::SortedSet;
 use protocol::wording::counted;

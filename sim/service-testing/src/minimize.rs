@@ -7,7 +7,7 @@ use crate::{
     },
     shrink,
 };
-use analysis::batch::BatchError;
+use batch::BatchError;
 use protocol::wording::counted;
 use runtime::time;
 use scenario::Scenario;

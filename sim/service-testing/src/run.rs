@@ -8,10 +8,8 @@ use crate::{
     jobs::{blame_dropped_inputs, is_unusable},
     obstacle,
 };
-use analysis::{
-    batch::{BatchError, folder},
-    references::without_secrets,
-};
+use analysis::references::without_secrets;
+use batch::{BatchError, folder};
 use runtime::{sync::mpsc, task, time};
 use scenario::{Defaults, Scenario};
 use sim::{

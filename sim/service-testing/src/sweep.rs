@@ -19,7 +19,7 @@ use crate::{
     jobs::ServiceRunner,
     search::{NO_FAULT, Plan, Planner, SearchOptions},
 };
-use analysis::batch::{BatchError, driver::ProcessOptions, folder};
+use batch::{BatchError, driver::ProcessOptions, folder};
 use error_paths::ErrorPaths;
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use load::{HostLoad, SAMPLE_INTERVAL};

@@ -2,12 +2,12 @@
 //!
 //! This module does not read the environment: the caller passes in the variables.
 
+use config_file::image_variables::PREFIX;
+pub use config_file::image_variables::{SINGLE_REPLICA_DEFAULTS, is_bitnami, property};
 use metadata::config::{
     file,
     keys::{self, ConfigScope},
 };
-use config_file::image_variables::PREFIX;
-pub use config_file::image_variables::{SINGLE_REPLICA_DEFAULTS, is_bitnami, property};
 
 /// The directory in which the image looks for the files of [`SECRET_FILES`].
 pub const SECRETS_DIRECTORY: &str = "/etc/kafka/secrets";

@@ -1,10 +1,10 @@
 //! Reads Java properties files from disk.
 
 use crate::output::CliError;
+use config_file::properties::{KeyTest, PropertyLine, parse_leniently};
 pub use metadata::config::file::split_list;
 use runtime::text;
 use scenario::properties_file;
-use config_file::properties::{PropertyLine, KeyTest, parse_leniently};
 use std::path::Path;
 
 /// Reads a properties file and returns its pairs in order. A repeated key is returned each time.

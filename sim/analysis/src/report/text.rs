@@ -1,6 +1,6 @@
 //! Pure. The words for the result of a run, and the layout of text for a terminal, a shell and Markdown.
 
-use crate::batch::driver;
+use crate::failure::{PROCESS_FAILURE, process_failure};
 use sim::run::{FailureKind, Finding, RunFailure, RunOutcome};
 
 /// The width of tables and paragraphs, in characters.
@@ -21,7 +21,7 @@ pub const BUG: &str = "BUG";
 pub fn status(failure: Option<&RunFailure>) -> &'static str {
     match failure {
         None => OK,
-        Some(failure) if failure.name == driver::PROCESS_FAILURE => ERROR,
+        Some(failure) if failure.name == PROCESS_FAILURE => ERROR,
         Some(failure) if failure.kind == FailureKind::Violation => BUG,
         Some(_) => FAIL,
     }
@@ -29,7 +29,7 @@ pub fn status(failure: Option<&RunFailure>) -> &'static str {
 
 /// Returns the result of a run in one sentence, also if its process died.
 pub fn verdict(outcome: &RunOutcome) -> String {
-    match driver::process_failure(outcome) {
+    match process_failure(outcome) {
         Some(failure) => format!("The run did not finish: {}.", failure.what),
         None => outcome.verdict(),
     }

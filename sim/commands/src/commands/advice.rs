@@ -2,7 +2,7 @@
 
 use super::cli_error;
 use crate::progress::Progress;
-use analysis::batch::{
+use batch::{
     advice::{self, AdviceCase},
     lagging_followers::{self, LaggingRun},
     runner::CachingRunner,

@@ -5,11 +5,11 @@ use super::{
     results::{self, OutcomeTable, counted, escape_markdown, wrap},
 };
 use analysis::{
-    batch::{self, driver::JobResult, folder, lagging_followers::LaggingRun, selection::SelectedScenario},
     failure,
     report::advice::{self, AdviceItem},
     state::format_failure_state,
 };
+use batch::{self, driver::JobResult, folder, lagging_followers::LaggingRun, selection::SelectedScenario};
 use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
 use serde_json::{Value, json};
@@ -801,7 +801,7 @@ pub(super) mod tests {
         }
         assert_eq!(report.document()["results"][0]["passed"], false);
         assert!(crate::commands::junit::xml(&report).contains("errors=\"1\""));
-        assert_eq!(crate::commands::batch::exit_code(&report.runs), 7);
+        assert_eq!(crate::commands::batch_command::exit_code(&report.runs), 7);
     }
 
     #[test]
@@ -820,7 +820,7 @@ pub(super) mod tests {
         assert_eq!(report.document()["results"][0]["passed"], false);
         assert_eq!(report.document()["results"][0]["questions"]["open"][0]["id"], "id");
         assert!(crate::commands::junit::xml(&report).contains("errors=\"1\""));
-        assert_eq!(crate::commands::batch::exit_code(&report.runs), 7);
+        assert_eq!(crate::commands::batch_command::exit_code(&report.runs), 7);
 
         let report = BatchReport::new(
             BatchCommand::Run,
@@ -829,7 +829,7 @@ pub(super) mod tests {
         );
         assert_eq!(report.runs[1].status(), results::FAIL);
         assert!(!report.runs[1].explanation().concat().contains("Open question"));
-        assert_eq!(crate::commands::batch::exit_code(&report.runs), 1);
+        assert_eq!(crate::commands::batch_command::exit_code(&report.runs), 1);
     }
 
     #[test]

@@ -3,8 +3,10 @@
 mod change;
 mod page_files;
 
-use super::{EXIT_INTERNAL_ERROR, advice, batch::EXIT_INCONCLUSIVE, cli_error, parallel, results, runner::RunCounter};
-use analysis::batch::{driver::JobProgress, folder};
+use super::{
+    EXIT_INTERNAL_ERROR, advice, batch_command::EXIT_INCONCLUSIVE, cli_error, parallel, results, runner::RunCounter,
+};
+use batch::{driver::JobProgress, folder};
 use change::{BaselineArgs, RehearsalArgs};
 use cli::{
     BootstrapArgs, Dependency, Intent,

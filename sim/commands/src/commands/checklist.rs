@@ -2,7 +2,7 @@
 //! each missed expectation and each assertion.
 
 use super::results::{FAIL, OK, escape_markdown, wrap};
-use analysis::batch::worst;
+use batch::worst;
 use history::outcomes::{OutcomeName, Scope};
 use sim::{
     run::RunOutcome,

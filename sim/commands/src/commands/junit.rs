@@ -101,7 +101,7 @@ mod tests {
         },
         *,
     };
-    use analysis::batch::driver::JobResult;
+    use batch::driver::JobResult;
 
     #[test]
     fn junit_xml_has_outcomes_of_every_run_and_escapes_special_characters() {

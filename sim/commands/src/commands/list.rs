@@ -1,6 +1,6 @@
 //! `gregor sim list`: the names that a user can write in a scenario or on the command line.
 
-use analysis::batch::driver;
+use batch::driver;
 use cli::output::{self, CliError, OutputFormat};
 use sim::{
     built_in,

@@ -1,7 +1,7 @@
 //! The files that options such as `--junit` name.
 
 use super::cli_error;
-use analysis::batch::folder::unwritable;
+use batch::folder::unwritable;
 use cli::output::CliError;
 use runtime::disk::Disk;
 use secrets::Syntax;

@@ -4,12 +4,8 @@ use super::{
     EXIT_INTERNAL_ERROR, EXIT_NOT_REPRODUCED, cli_error, parallel, replay::RunLocator, results, runner,
     shrink::MINIMIZED,
 };
-use analysis::batch::{
-    driver::{self, JobPlan},
-    folder, repin,
-    runner::ScenarioRunner,
-    saving,
-};
+use analysis::failure::process_failure;
+use batch::{driver::JobPlan, folder, repin, runner::ScenarioRunner, saving};
 use cli::output::CliError;
 use runtime::task::block_on_real;
 use sim::{run::FailureKind, search::token::SimJob};
@@ -86,7 +82,7 @@ impl PinArgs {
         jobs.dedup();
         let mut ran = runner::execute("pin", JobPlan::new(jobs, parallel(None)))?;
         ran.sort_by_key(|done| done.job.mutant.is_some());
-        if let Some(failure) = ran.iter().find_map(|done| driver::process_failure(&done.outcome)) {
+        if let Some(failure) = ran.iter().find_map(|done| process_failure(&done.outcome)) {
             let message = format!("not saved: the run did not finish: {}", failure.what);
             return Err(CliError { message, code: EXIT_INTERNAL_ERROR });
         }

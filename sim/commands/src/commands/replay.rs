@@ -8,19 +8,19 @@ use super::{
 };
 use crate::progress::Progress;
 use analysis::{
-    batch::{
-        downloaded,
-        driver::{self, ScenarioLoader},
-        folder, saving,
-        selection::ScenarioSelection,
-    },
     check_command,
     event_log::format_event_log,
-    failure,
+    failure::{self, process_failure},
     references::{self, Omission},
     report::{advice::AdviceItem, summary::RunSummary},
     state::SelectedState,
     trace::{self, TraceLine},
+};
+use batch::{
+    downloaded,
+    driver::{self, ScenarioLoader},
+    folder, saving,
+    selection::ScenarioSelection,
 };
 use cli::{
     logging::{self, LogFormat},
@@ -187,7 +187,7 @@ impl LocatedRun {
         // A service that is started again runs on a real clock.
         let must_repeat = !self.has_changed && self.variant.scenario.service().is_none();
         let differs = self.recorded_hash.as_ref().is_some_and(|hash| *hash != outcome.hash);
-        if !must_repeat || !differs || driver::process_failure(outcome).is_some() {
+        if !must_repeat || !differs || process_failure(outcome).is_some() {
             return;
         }
 
@@ -412,10 +412,10 @@ impl ReplayArgs {
 fn exit(outcome: &RunOutcome, is_leak: bool) -> ! {
     let code = if is_leak {
         EXIT_NOT_DETERMINISTIC
-    } else if driver::process_failure(outcome).is_some() {
+    } else if process_failure(outcome).is_some() {
         super::EXIT_INTERNAL_ERROR
     } else if outcome.is_inconclusive() {
-        super::batch::EXIT_INCONCLUSIVE
+        super::batch_command::EXIT_INCONCLUSIVE
     } else {
         u8::from(outcome.failure.is_some())
     };

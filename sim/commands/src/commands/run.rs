@@ -1,12 +1,12 @@
 //! `gregor sim run`: plays scenarios as they are written.
 
 use super::{
-    batch::{BatchArgs, BatchSpec},
+    batch_command::{BatchArgs, BatchSpec},
     batch_report::BatchCommand,
     cli_error, results, seed_count,
     trust::TrustArgs,
 };
-use analysis::batch::selection::{ScenarioSelection, SelectedScenario};
+use batch::selection::{ScenarioSelection, SelectedScenario};
 use cli::output::CliError;
 use collections::SortedSet;
 use sim::search::token::SimJob;

@@ -1,7 +1,7 @@
 //! Shows the progress of runs in child processes.
 
 use crate::progress::Progress;
-use analysis::batch::{
+use batch::{
     driver::{self, JobPlan, JobProgress, JobResult},
     folder,
 };

@@ -10,7 +10,7 @@ mod score;
 mod sweep;
 
 use super::cli_error;
-use analysis::batch::selection::ScenarioSelection;
+use batch::selection::ScenarioSelection;
 use cli::output::CliError;
 use sim::built_in;
 use std::process::ExitCode;

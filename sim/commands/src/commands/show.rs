@@ -5,7 +5,8 @@ use super::{
     filter::{FilterArgs, check_names, print_json, seconds},
     results,
 };
-use analysis::{batch::folder, event_log::format_event_log, state::SelectedState};
+use analysis::{event_log::format_event_log, state::SelectedState};
+use batch::folder;
 use cli::output::{CliError, OutputFormat};
 use sim::recording::names::HostNames;
 use std::{path::PathBuf, process::ExitCode};

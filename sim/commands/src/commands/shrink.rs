@@ -6,7 +6,8 @@ use super::{
     results, services,
 };
 use crate::progress::Progress;
-use analysis::batch::{driver, folder, interruption, minimize::Minimization, runner::ScenarioRunner, saving};
+use analysis::failure::process_failure;
+use batch::{folder, interruption, minimize::Minimization, runner::ScenarioRunner, saving};
 use cli::output::{CliError, table};
 use runtime::{task::block_on_real, time};
 use sim::{
@@ -157,7 +158,7 @@ fn is_result(text: &str) -> bool {
 
 /// Prints why a run is not minimized, and returns the exit code.
 fn explain_refusal(outcome: &RunOutcome) -> u8 {
-    if driver::process_failure(outcome).is_some() {
+    if process_failure(outcome).is_some() {
         return EXIT_INTERNAL_ERROR;
     }
     match outcome.failure {

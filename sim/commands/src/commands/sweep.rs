@@ -1,12 +1,12 @@
 //! `gregor sim sweep`: runs random faults over the cluster and the clients of a scenario.
 
 use super::{
-    batch::{BatchArgs, BatchSpec},
+    batch_command::{BatchArgs, BatchSpec},
     batch_report::BatchCommand,
     cli_error, results, seed_count, seed_number,
     trust::TrustArgs,
 };
-use analysis::batch::selection::{ScenarioSelection, SelectedScenario};
+use batch::selection::{ScenarioSelection, SelectedScenario};
 use cli::output::CliError;
 use collections::SortedSet;
 use runtime::time;

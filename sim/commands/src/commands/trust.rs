@@ -1,6 +1,6 @@
 //! `--allow-commands`, which every command has that can run the scenario of a run directory.
 
-use analysis::batch::downloaded;
+use batch::downloaded;
 
 // Not a doc comment, which clap would show as the description of the command.
 #[derive(clap::Args)]

@@ -6,7 +6,7 @@ use crate::{
     plan::{CheckOptions, CheckPlan},
     readers::FileRole,
 };
-use analysis::batch::BatchError;
+use batch::BatchError;
 use std::path::Path;
 
 /// Where the deployment before a change is.
@@ -169,7 +169,7 @@ mod tests {
         plan::tests::{STRIMZI, deployment_in, sound_deployment},
         readers::ReadOptions,
     };
-    use analysis::batch::folder;
+    use batch::folder;
     use runtime::task::block_on_real;
     use tempfile::TempDir;
 

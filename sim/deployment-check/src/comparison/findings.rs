@@ -6,7 +6,7 @@ use super::{
     prices,
 };
 use crate::{runs::CheckedFailure, standard::StandardFailure};
-use analysis::batch::BatchError;
+use batch::BatchError;
 
 /// How the runs of a deployment compare with those of its baseline.
 #[derive(Default)]

@@ -25,7 +25,7 @@ use crate::{
     verdict::{CheckStatus, CheckVerdict, Headline},
 };
 use analysis::{
-    batch::driver,
+    failure::process_failure,
     report::{advice::AdviceItem, text},
 };
 use collections::{SortedMap, SortedSet};
@@ -118,7 +118,7 @@ impl<'a> GateReport<'a> {
         let missing = uncertainty::missing_results(self.old, self.new);
         let questions = self.verdict.open_questions.len();
 
-        if unfinished.iter().any(|run| driver::process_failure(run).is_some()) {
+        if unfinished.iter().any(|run| process_failure(run).is_some()) {
             (CheckStatus::Error, no_result)
         } else if unfinished.iter().any(|run| run.violations() > 0) {
             (CheckStatus::Bug, no_result)

@@ -4,7 +4,7 @@
 //! to its `.env`. The user's index and working tree do not change.
 
 use crate::model::Deployment;
-use analysis::batch::BatchError;
+use batch::BatchError;
 use std::{
     path::{Component, Path, PathBuf},
     process::Command,

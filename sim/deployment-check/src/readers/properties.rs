@@ -8,9 +8,9 @@ use super::{
     variables::{self, Syntax},
 };
 use crate::model::{Client, ClientName, ClientRole, Declaration, Gap, Origin, PropertyOwner, Setting, Settings, kind};
+use config_file::properties::PropertyLine;
 use metadata::config::file;
 use scenario::{ScenarioError, properties_file};
-use config_file::properties::PropertyLine;
 
 /// Web pages and joined files leave these in a text.
 const ZERO_WIDTH: [char; 2] = ['\u{200b}', '\u{feff}'];

@@ -6,7 +6,7 @@ use crate::{
     runs::CheckedFailure,
     standard::{Failure, FailureScope, StandardFailure},
 };
-use analysis::{batch, report::text};
+use analysis::report::text;
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
 

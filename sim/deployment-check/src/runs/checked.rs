@@ -1,13 +1,11 @@
 //! A failure that has run: what it has cost, which promises it has broken, and which changes may help.
 
 use crate::standard::{self, StandardFailure};
-use analysis::{
-    batch::{
-        self, BatchError,
-        advice::{self, AdviceCase},
-        driver, folder,
-    },
-    references::without_secrets,
+use analysis::{failure::process_failure, references::without_secrets};
+use batch::{
+    self, BatchError,
+    advice::{self, AdviceCase},
+    folder,
 };
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
@@ -39,8 +37,7 @@ impl CheckedFailure {
     /// The findings get the user's ids of nodes and names of partitions.
     pub(super) fn new(mut failure: StandardFailure, mut runs: Vec<(u64, RunOutcome)>) -> Self {
         let lacks_step = |run: &RunOutcome| {
-            run.failure.as_ref().is_some_and(|it| it.kind == FailureKind::Scenario)
-                && driver::process_failure(run).is_none()
+            run.failure.as_ref().is_some_and(|it| it.kind == FailureKind::Scenario) && process_failure(run).is_none()
         };
         if failure.incident.is_some() && runs.iter().any(|(_, run)| lacks_step(run)) {
             failure.scenario = Err("properties that keep a step from happening".into());

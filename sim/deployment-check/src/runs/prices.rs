@@ -2,7 +2,7 @@
 
 use super::{CheckedFailure, Executor};
 use crate::standard::{FailureScope, Promise};
-use analysis::batch::{BatchError, advice::AdviceCase};
+use batch::{BatchError, advice::AdviceCase};
 use scenario::advice::{ConfigChange, Trial, confirmed, rank};
 
 /// How many of the changes that help are run with every standard failure.

@@ -10,7 +10,7 @@ use crate::{
     runs::CheckedFailure,
     standard::{Failure, FailureScope, Promise, StandardFailure, catalog::OFFSETS_INCIDENT},
 };
-use analysis::batch::advice::AdviceCase;
+use batch::advice::AdviceCase;
 use client::Acks;
 use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;

@@ -7,7 +7,7 @@ use super::{
     results::{self, SearchedRound},
 };
 use crate::jobs::{blame_baseline, distinguish_outputs, expect_outputs_of, without_faults};
-use analysis::batch::{BatchError, driver::ProcessOptions, folder};
+use batch::{BatchError, driver::ProcessOptions, folder};
 use futures_util::future::try_join_all;
 use scenario::Scenario;
 use sim::external::{ServiceProfile, ServiceSummary};

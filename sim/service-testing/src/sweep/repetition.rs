@@ -12,7 +12,7 @@ use crate::{
     jobs::{failure_name, is_unusable},
     search::Plan,
 };
-use analysis::batch::{
+use batch::{
     BatchError,
     driver::{JobResult, ProcessOptions},
 };

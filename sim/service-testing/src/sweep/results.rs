@@ -7,7 +7,7 @@ use crate::{
     place,
     search::{NO_FAULT, Plan, Planner, STALLED, SearchOptions, Stage},
 };
-use analysis::batch::driver::JobResult;
+use batch::driver::JobResult;
 use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
 use protocol::{

@@ -1,6 +1,6 @@
 //! `gregor sim selftest advice`: every setting of a client that a run or a deployment check can advise.
 
-use analysis::batch::driver;
+use batch::driver;
 use cli::output::{self, CliError, OutputFormat};
 use sim::{built_in, scenario::advice::advised_clients};
 use std::process::ExitCode;

@@ -4,7 +4,7 @@ use crate::{
     commands::{EXIT_COVERAGE_MISSED, cli_error, parallel, runner},
     progress::Progress,
 };
-use analysis::batch::selftest::{self, MutantTest, MutantVerdict};
+use batch::selftest::{self, MutantTest, MutantVerdict};
 use cli::output::{self, CliError, OutputFormat};
 use runtime::{
     simulation::canaries::{self, Canary},

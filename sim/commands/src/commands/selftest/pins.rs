@@ -2,7 +2,7 @@
 
 use super::load_scenarios;
 use crate::commands::{parallel, runner};
-use analysis::batch::{
+use batch::{
     pins::{self, PinSeeds},
     repin,
 };

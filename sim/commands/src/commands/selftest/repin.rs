@@ -5,7 +5,7 @@ use crate::{
     commands::{parallel, results::counted, seed_number},
     progress::Progress,
 };
-use analysis::batch::{
+use batch::{
     driver::{self, JobPlan},
     folder, pins,
     repin::{

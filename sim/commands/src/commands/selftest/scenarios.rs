@@ -2,7 +2,7 @@
 
 use super::load_scenarios;
 use crate::commands::{
-    batch::{BatchArgs, BatchSpec},
+    batch_command::{BatchArgs, BatchSpec},
     batch_report::BatchCommand,
     results,
     run::ScenarioJobs,

@@ -4,7 +4,7 @@ use crate::{
     commands::{cli_error, parallel, runner, seed_number},
     progress::Progress,
 };
-use analysis::batch::score::{LayerScore, MutantScore, Scoreboard, draw};
+use batch::score::{LayerScore, MutantScore, Scoreboard, draw};
 use cli::output::{self, CliError, OutputFormat};
 use runtime::task::block_on_real;
 use serde_json::json;

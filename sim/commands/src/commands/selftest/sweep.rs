@@ -1,7 +1,7 @@
 //! `gregor sim selftest sweep`: searches for bugs in gregor, with a scenario that each seed generates.
 
 use crate::commands::{
-    batch::{BatchArgs, BatchSpec},
+    batch_command::{BatchArgs, BatchSpec},
     batch_report::BatchCommand,
     seed_count, seed_number,
 };

@@ -4,10 +4,12 @@
 
 use super::{arguments::ServiceArgs, search_report};
 use crate::{
-    commands::{batch::BatchArgs, check::waiver, cli_error, results, seed_count, seed_number, trust::TrustArgs},
+    commands::{
+        batch_command::BatchArgs, check::waiver, cli_error, results, seed_count, seed_number, trust::TrustArgs,
+    },
     progress::Progress,
 };
-use analysis::batch::selection::ScenarioSelection;
+use batch::selection::ScenarioSelection;
 use cli::output::CliError;
 use runtime::{task::block_on_real, time};
 use serde::{Serialize, Serializer};

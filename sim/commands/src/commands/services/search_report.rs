@@ -1,14 +1,12 @@
 //! What a search of a service prints: a row for each round, the explanation of each failure, and what it has covered.
 
 use crate::commands::{
-    batch::{self, BatchArgs, EXIT_INCONCLUSIVE, ResultFiles},
+    batch_command::{self, BatchArgs, EXIT_INCONCLUSIVE, ResultFiles},
     batch_report::{BatchCommand, BatchReport},
     results::{self, counted},
 };
-use analysis::{
-    batch::{folder, selection::SelectedScenario},
-    references::{self, Omission},
-};
+use analysis::references::{self, Omission};
+use batch::{folder, selection::SelectedScenario};
 use cli::output::CliError;
 use collections::{SortedMap, SortedSet};
 use protocol::wording::{counted_as, uncapitalized};
@@ -250,7 +248,7 @@ pub fn finish(
     let paragraphs = rates(&search).into_iter().chain(remarks).chain(grounds).chain(problems);
     let text: String = paragraphs.map(|paragraph| results::wrap(&paragraph, "")).collect();
     batch.print_result(&format!("\n{text}{verdict}\n"), &document)?;
-    Ok(match batch::exit_code(&report.runs) {
+    Ok(match batch_command::exit_code(&report.runs) {
         0 if ending == SearchEnding::Interrupted => EXIT_INTERRUPTED,
         0 if !report.problems.is_empty() => EXIT_INCONCLUSIVE,
         code => code,

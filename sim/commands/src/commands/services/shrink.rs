@@ -4,7 +4,7 @@ use crate::{
     commands::{EXIT_NOT_REPRODUCED, cli_error, replay::LocatedRun, results, shrink},
     progress::Progress,
 };
-use analysis::batch::saving;
+use batch::saving;
 use cli::output::CliError;
 use runtime::time;
 use service_testing::minimize::{Minimization, MinimizationError, MinimizedService};

@@ -20,8 +20,8 @@ use crate::{
         with_fingerprint,
     },
 };
-use scenario::ScenarioError;
 use config_file::image_variables;
+use scenario::ScenarioError;
 
 const START_SCRIPT: &str = "kafka-server-start";
 /// Tools for Kafka name ZooKeeper too, but only a broker has one of these keys beside it.

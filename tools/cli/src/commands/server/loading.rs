@@ -2,9 +2,9 @@
 
 use super::zookeeper;
 use crate::{config_providers::ConfigProviders, environment, output::CliError, properties};
+use config_file::properties::is_server_key;
 use metadata::config::{ConfigError, Properties, Property, PropertyOrigin, broker_keys};
 use std::path::Path;
-use config_file::properties::is_server_key;
 
 /// One key with its value, as the user wrote them.
 struct Setting<'a> {

@@ -4,10 +4,12 @@
 //! The mutants and canaries are compiled into the code for this purpose.
 
 use super::{BatchError, PlanExecutor};
-use crate::batch::{
-    driver::{self, JobPlan, PROCESS_FAILURE, ProcessOptions},
+use crate::{
+    driver::{self, JobPlan, ProcessOptions},
     repin::catching_failure,
 };
+use analysis::failure::PROCESS_FAILURE;
+use analysis::failure::process_failure;
 use runtime::{simulation::canaries::Canary, task::block_on_real};
 use sim::{
     built_in,
@@ -66,7 +68,7 @@ pub fn test_mutant(
         results.extend(execute(JobPlan { stop_when_caught: true, ..JobPlan::new(pinning_jobs(mutant.name)?, 1) })?);
     }
     let first = results.iter().find_map(|done| {
-        let failure = catching_failure(&done.outcome).or(driver::process_failure(&done.outcome))?;
+        let failure = catching_failure(&done.outcome).or(process_failure(&done.outcome))?;
         Some((done.job.clone(), failure.name.clone()))
     });
     let verdict = match first {

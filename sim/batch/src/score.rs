@@ -6,10 +6,11 @@
 
 pub mod draw;
 
-use crate::batch::{
+use crate::{
     driver::{self, JobPlan},
     repin::catching_failure,
 };
+use analysis::failure::process_failure;
 use collections::SortedMap;
 use sim::{
     mutants::auto::{self, Layer},
@@ -159,7 +160,7 @@ impl Scoreboard {
     }
 
     fn record(&mut self, job: &SimJob, outcome: &RunOutcome) {
-        let has_died = driver::process_failure(outcome).is_some();
+        let has_died = process_failure(outcome).is_some();
         self.deaths += u64::from(has_died);
         self.cpu_seconds += if has_died { RUN_CPU_MAX.as_secs_f64() } else { outcome.cpu_seconds };
         let failure = catching_failure(outcome);

@@ -1,7 +1,7 @@
 //! Turns the names on a command line into scenarios: files, directories, built-in scenarios and their groups.
 
 use super::{BatchError, folder};
-use crate::batch::driver;
+use crate::driver;
 use runtime::disk::Disk;
 use scenario::{IgnoredProperties, Scenario, Variant};
 use sim::{

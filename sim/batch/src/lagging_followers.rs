@@ -2,8 +2,8 @@
 //! with followers that are behind when their leader crashes. That run changes neither the verdict nor the question.
 
 use super::{BatchError, advice, folder};
-use crate::{
-    batch::driver::{self, ProcessOptions},
+use crate::driver::{self, ProcessOptions};
+use analysis::{
     references::without_secrets,
     report::{advice::AdviceItem, text},
 };

@@ -1,7 +1,8 @@
 //! Runs scenarios that exist only in memory, in child processes.
 
 use super::BatchError;
-use crate::batch::driver::{self, JobPlan, JobProgress, JobResult};
+use crate::driver::{self, JobPlan, JobProgress, JobResult};
+use analysis::failure::process_failure;
 use collections::{SortedMap, SortedSet};
 use runtime::disk::Disk;
 use scenario::Scenario;
@@ -129,7 +130,7 @@ struct OutcomeCache {
 impl OutcomeCache {
     /// The host may have killed a process, so the same input can succeed next time.
     fn forget_process_failures(&mut self) {
-        self.outcomes.retain(|_, outcome| driver::process_failure(outcome).is_none());
+        self.outcomes.retain(|_, outcome| process_failure(outcome).is_none());
     }
 
     /// Returns the distinct inputs that have no outcome, in order.
@@ -163,6 +164,7 @@ pub fn for_each_seed(scenario: &Scenario) -> impl Iterator<Item = Scenario> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use analysis::failure::PROCESS_FAILURE;
     use sim::run::RunFailure;
 
     fn input(seed: u64, min_isr: i32) -> RunInput {
@@ -194,7 +196,7 @@ mod tests {
     #[test]
     fn cache_forgets_only_the_run_whose_process_died() {
         let mut cache = OutcomeCache::default();
-        for (seed, name) in [(1, driver::PROCESS_FAILURE), (2, "panic")] {
+        for (seed, name) in [(1, PROCESS_FAILURE), (2, "panic")] {
             let failure = Some(RunFailure { name: name.into(), ..RunFailure::default() });
             cache.outcomes.insert(input(seed, 1), RunOutcome { failure, ..RunOutcome::default() });
         }

@@ -4,7 +4,8 @@
 //! directory, environment and time zone, which exposes host state that leaks into the simulation.
 
 use super::{downloaded, interruption};
-use crate::batch::repin;
+use crate::repin;
+use analysis::failure::{PROCESS_FAILURE, process_failure};
 use collections::SortedMap;
 use runtime::{disk::Disk, time};
 use rustix::process::{Pid, Signal, kill_process};
@@ -35,14 +36,6 @@ const SERVICE_ROUND_MAX: Duration = Duration::from_secs(600);
 
 /// How long a process that is no longer needed gets to end by itself.
 const TERMINATION_GRACE: Duration = Duration::from_millis(500);
-
-/// The name of the failure of a run whose process crashed or was killed.
-pub const PROCESS_FAILURE: &str = "process";
-
-/// Returns the failure of a run whose process ended without a result.
-pub fn process_failure(outcome: &RunOutcome) -> Option<&RunFailure> {
-    outcome.failure.as_ref().filter(|failure| failure.name == PROCESS_FAILURE)
-}
 
 /// The start of the line in which a child process announces a violation.
 const VIOLATION_PREFIX: &str = "violation: ";
@@ -123,12 +116,12 @@ pub fn load(name: &str) -> Result<ScenarioFile, String> {
 
 /// Runs a job's scenario in the current process.
 pub fn run_in_process(job: &SimJob, scenario: &Scenario, options: RunOptions) -> RunOutcome {
-    crate::run(scenario, job.seed, RunOptions { mutant: job.mutant.clone(), ..options })
+    analysis::run(scenario, job.seed, RunOptions { mutant: job.mutant.clone(), ..options })
 }
 
 /// Returns the options that record a run for its directory, with the detail around its `focus`.
 pub fn recording_options(focus: SimTime) -> RunOptions {
-    RunOptions { record: true, detail: crate::failure::detail_around(focus), ..RunOptions::default() }
+    RunOptions { record: true, detail: analysis::failure::detail_around(focus), ..RunOptions::default() }
 }
 
 /// Limits the CPU time of this process to that of one run of a scenario. A lower limit stays.

@@ -1,7 +1,7 @@
 //! Checks that scenarios still catch the mutants that they pin, and saves the seeds that [`repin`] finds.
 
 use super::{BatchError, PlanExecutor, folder};
-use crate::batch::{
+use crate::{
     driver::{self, JobPlan, JobResult},
     repin,
 };

@@ -17,7 +17,7 @@ pub mod score;
 pub mod selection;
 pub mod selftest;
 
-use crate::batch::driver::{JobPlan, JobResult};
+use crate::driver::{JobPlan, JobResult};
 use history::outcomes::{OutcomeName, Outcomes};
 use std::{fmt, io};
 

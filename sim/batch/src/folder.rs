@@ -4,7 +4,7 @@
 //! has no matrix and needs no other file, so the directory replays wherever it is moved.
 
 use super::{BatchError, downloaded};
-use crate::{
+use analysis::{
     event_log::format_event_log,
     references::without_secrets,
     report::{
@@ -253,7 +253,7 @@ pub async fn write(path: &Path, text: &str) -> Result<(), BatchError> {
 
 /// Writes a file atomically, and creates its directory. In [`RUNS`], it also writes a `.gitignore`.
 ///
-/// This is for what a run reads again: a recording, a [stored](crate::references::stored) scenario, or a private file.
+/// This is for what a run reads again: a recording, a [stored](analysis::references::stored) scenario, or a private file.
 pub async fn write_exactly(path: &Path, bytes: &[u8]) -> Result<(), BatchError> {
     let absolute = std::path::absolute(path)?;
     let (Some(folder), Some(name)) = (absolute.parent(), absolute.file_name()) else {

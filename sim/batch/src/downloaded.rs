@@ -9,7 +9,7 @@
 //! - The user has written `--allow-commands`.
 
 use super::{folder, selection::find_toml_files};
-use crate::{
+use analysis::{
     references::{self, texts_of},
     report::summary,
 };

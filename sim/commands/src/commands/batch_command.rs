@@ -10,15 +10,13 @@ use super::{
     runner::{self, RunCounter},
 };
 use crate::progress::Progress;
-use analysis::{
-    batch::{
-        advice::AdviceCase,
-        driver::{self, JobPlan, JobResult},
-        folder, interruption,
-        runner::CachingRunner,
-        selection::SelectedScenario,
-    },
-    failure,
+use analysis::failure::{self, process_failure};
+use batch::{
+    advice::AdviceCase,
+    driver::{self, JobPlan, JobResult},
+    folder, interruption,
+    runner::CachingRunner,
+    selection::SelectedScenario,
 };
 use cli::output::{self, CliError, OutputFormat};
 use collections::SortedMap;
@@ -408,7 +406,7 @@ fn worth_recording<'a>(report: &'a BatchReport<'_>) -> Vec<&'a JobResult> {
 pub fn exit_code(runs: &[FinishedRun<'_>]) -> u8 {
     if runs.iter().any(|run| jobs::is_unusable(&run.done.outcome)) {
         CliError::usage("").code
-    } else if runs.iter().any(|run| driver::process_failure(&run.done.outcome).is_some()) {
+    } else if runs.iter().any(|run| process_failure(&run.done.outcome).is_some()) {
         EXIT_INTERNAL_ERROR
     } else if runs.iter().any(|run| run.done.other_hash.is_some()) {
         EXIT_NOT_DETERMINISTIC

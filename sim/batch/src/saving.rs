@@ -1,7 +1,7 @@
 //! Saves the scenario of a run as a file that a user keeps, and that passes once its failure is fixed.
 
 use super::{BatchError, downloaded, folder, runner::ScenarioRunner};
-use crate::references::{self, Omission};
+use analysis::references::{self, Omission};
 use collections::SortedSet;
 use scenario::{Generated, RunFailure, Scenario, TimelineStep, assertion::AssertionResult, fault::FaultKind};
 use sim::loading;

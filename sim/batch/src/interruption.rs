@@ -1,14 +1,12 @@
 //! Turns Ctrl-C and `SIGTERM` into an error of the driver, so that a command removes its temporary files and reports the
 //! runs that have finished.
 
+pub use analysis::check_command::EXIT_INTERRUPTED;
 use runtime::task::{TerminationSignals, block_on_real, spawn_detached_thread};
 use std::{
     io,
     sync::atomic::{AtomicBool, Ordering},
 };
-
-/// The exit code that a shell reports for a process which Ctrl-C has ended.
-pub const EXIT_INTERRUPTED: u8 = 130;
 
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 

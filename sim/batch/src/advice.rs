@@ -4,7 +4,7 @@ use super::{
     BatchError,
     runner::{self, CachingRunner},
 };
-use crate::{batch::driver, failure};
+use analysis::failure::{self, process_failure};
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes, Scope};
 use scenario::{
@@ -149,7 +149,7 @@ impl AdviceCase {
         let omitted_steps: usize = runs.iter().map(|run| run.omitted_steps.len()).sum();
         let is_comparable = !runs.is_empty() && runs.iter().all(is_complete) && omitted_steps <= self.omitted_steps;
         let comparable = if is_comparable { runs } else { &[] };
-        let is_broken = |run: &&RunOutcome| run.violations() > 0 || driver::process_failure(run).is_some();
+        let is_broken = |run: &&RunOutcome| run.violations() > 0 || process_failure(run).is_some();
         let mut trial = self.compare(change, comparable);
         if self.is_for_assertion {
             trial.missed.retain(|name| runs.iter().flat_map(|run| &run.missed).any(|missed| missed.name == *name));

@@ -3,10 +3,11 @@
 //! Each must change the trace of a built-in scenario with `stress`, so the choice does not depend on the search. Those
 //! scenarios first run without a mutant, and report the mutants that they reach. A candidate then runs only in them.
 
-use crate::batch::{
+use crate::{
     BatchError,
-    driver::{self, JobPlan, JobResult},
+    driver::{JobPlan, JobResult},
 };
+use analysis::failure::process_failure;
 use scenario::Scenario;
 use sim::{
     built_in,
@@ -124,7 +125,7 @@ impl Draw<'_> {
                 let outcome = &result.expect("each mutant has run").outcome;
                 if outcome.hash == baseline.outcome.hash {
                     undecided.push(id);
-                } else if driver::process_failure(outcome).is_none() {
+                } else if process_failure(outcome).is_none() {
                     changing.push(id);
                 }
             }
