@@ -15,9 +15,10 @@ pub use change::{ClientSetting, ConfigChange};
 pub use client_list::{AdvisedClient, advised_clients};
 pub use lagging_followers::{LeaderCrash, UNREPLICATED_RECORDS};
 
-use crate::{Bounds, Scenario, library::profile::Behaviour, version::ZOOKEEPER_SESSION};
+use crate::{Bounds, Scenario, version::ZOOKEEPER_SESSION};
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
+use libraries::profile::Behaviour;
 use metadata::config::broker_keys;
 use serde::Serialize;
 use std::{cmp::Reverse, fmt};

@@ -9,20 +9,17 @@
 mod assignors;
 mod handling;
 pub(crate) mod keys;
+pub mod library_file;
 mod partitioner;
+#[cfg(test)]
+mod tests;
 mod validation;
 mod wording;
 
 pub use handling::{CommitUnit, RecordHandling};
 pub use partitioner::Partitioner;
 
-use crate::{
-    ClientSettings, Defaults, Library, PropertyMap, WorkloadKind,
-    library::{
-        profile::Behaviour,
-        settings::{self, ClientRole, NamedAssignor},
-    },
-};
+use crate::{ClientSettings, Defaults, Library, PropertyMap, WorkloadKind};
 use client::{
     AcknowledgementMode, AcquireMode, ShareConsumerOptions,
     cluster::{ClusterOptions, RefreshPolicy},
@@ -32,6 +29,10 @@ use client::{
     },
     producer::{Acks, ProducerOptions, SendOrder, SendRules, UnreachableLeader},
     retry::Backoff,
+};
+use libraries::{
+    profile::Behaviour,
+    settings::{self, ClientRole, NamedAssignor},
 };
 use protocol::compression::Compression;
 use std::time::Duration;

@@ -4,11 +4,10 @@
 //! for the refusal, so the scenario is rejected first, with both settings. What depends on the course of a run is in
 //! `sim/src/run/obstacles.rs`.
 
-use crate::{
-    GroupWorkload, InvalidValue, Scenario, TimeSpan, Workload, WorkloadKind, library::settings::NamedAssignor,
-};
+use crate::{GroupWorkload, InvalidValue, Scenario, TimeSpan, Workload, WorkloadKind};
 use client::consumer::GroupProtocol;
 use collections::SortedMap;
+use libraries::settings::NamedAssignor;
 use metadata::config::broker_keys;
 use metadata::config::group::assignor_name;
 use protocol::compression::Compression;

@@ -11,9 +11,9 @@ pub use workloads::{workload_has_key, workload_kinds};
 use crate::{
     Library, Scenario,
     fault::{self, FaultKind},
-    library::settings::ClientRole,
 };
 use collections::SortedSet;
+use libraries::settings::ClientRole;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
 use std::{fmt::Write, sync::LazyLock};

@@ -28,6 +28,7 @@ pub use transactions::{PipelineWorkload, TransactWorkload, TransactionProtocol, 
 use crate::{
     ClientOptions, Defaults, Library, PropertyMap, Scenario, TimeSpan,
     clients::keys::ClientKeys,
+    library_file,
     properties::{KeyUse, PropertyOwner},
 };
 use client::producer::Acks;
@@ -302,7 +303,7 @@ impl Workload {
         let mut translated = self.clone();
         let settings = translated.settings_mut()?;
         settings.library = Some(library);
-        settings.properties = library.translate(&settings.properties, self.kind());
+        settings.properties = library_file::translate(library, &settings.properties, self.kind());
 
         translated.check_library().ok()?;
         let is_same = translated.options(Defaults::Short).states_same_settings(&self.options(Defaults::Short));

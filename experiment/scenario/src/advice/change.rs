@@ -1,17 +1,13 @@
 //! Pure. A change of configuration, and the values that a scenario has before it.
 
-use crate::{
-    Library, Scenario, Workload,
-    library::{
-        key::LibraryKey,
-        profile::Behaviour,
-        settings::{self, ClientRole, NamedAssignor, Values},
-    },
-    properties::KeyUse,
-    version::ZOOKEEPER_SESSION,
-};
+use crate::{Library, Scenario, Workload, properties::KeyUse, version::ZOOKEEPER_SESSION};
 use collections::SortedSet;
 use history::outcomes::OutcomeName;
+use libraries::{
+    key::LibraryKey,
+    profile::Behaviour,
+    settings::{self, ClientRole, NamedAssignor, Values},
+};
 use metadata::{
     config::{
         Properties, PropertyOrigin, describe,

@@ -5,10 +5,11 @@
 //! cure names the first one that has it.
 
 use super::{Candidate, ConfigChange, DecidingSettings};
-use crate::{ClientOptions, KafkaVersion, Library, Scenario, Workload, library::settings::NamedAssignor};
+use crate::{ClientOptions, KafkaVersion, Library, Scenario, Workload};
 use history::outcomes::OutcomeName::{
     self, EndToEndLatency, Imbalance, Lag, Moved, ReadOutage, RebalanceTime, Rebalances, Reprocessed, Unowned, Unread,
 };
+use libraries::settings::NamedAssignor;
 use std::ops::Range;
 
 /// The placeholder stands for an id of each member's own, such as the name of a pod in a StatefulSet.

@@ -1,10 +1,8 @@
 //! Pure. The lists of assignors that a library accepts, and the list with which a group can change its assignor.
 
 use super::ClientOptions;
-use crate::{
-    InvalidValue,
-    library::settings::{self, NamedAssignor},
-};
+use crate::InvalidValue;
+use libraries::settings::{self, NamedAssignor};
 
 const STRATEGY: &str = "partition.assignment.strategy";
 

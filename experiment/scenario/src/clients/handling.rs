@@ -1,7 +1,7 @@
 //! Pure. How a group member passes the records of a poll to the application's handler, and when it commits them.
 
 use super::ClientOptions;
-use crate::library::profile::Behaviour;
+use libraries::profile::Behaviour;
 use std::time::Duration;
 
 /// The time between commits with Spring's `AckMode.TIME`.

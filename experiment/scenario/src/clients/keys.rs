@@ -1,10 +1,7 @@
 //! Pure. What one kind of workload does with each key of its library, and what a user meant by any other key.
 
-use crate::{
-    Library,
-    library::{key::LibraryKey, settings::ClientRole},
-    properties::KeyUse,
-};
+use crate::{Library, properties::KeyUse};
+use libraries::{key::LibraryKey, settings::ClientRole};
 use protocol::wording::nearest;
 
 /// The clients that a table of properties configures.

@@ -1,14 +1,12 @@
 //! Pure. Rejects the values and combinations with which a client does not start, in the keys of its library.
 
 use super::{ClientOptions, IDEMPOTENT_IN_FLIGHT_MAX};
-use crate::{
-    InvalidValue,
-    library::{
-        profile::{Behaviour, CheckedBy, SettingOrder},
-        settings::ClientRole,
-    },
-};
+use crate::InvalidValue;
 use client::producer::Acks;
+use libraries::{
+    profile::{Behaviour, CheckedBy, SettingOrder},
+    settings::ClientRole,
+};
 
 impl ClientOptions {
     /// Returns whether a client starts with these properties.

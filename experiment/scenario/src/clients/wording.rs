@@ -2,8 +2,8 @@
 //! those of Java's clients.
 
 use super::ClientOptions;
-use crate::library::{profile::Behaviour, settings};
 use client::decision::ClientDecision;
+use libraries::{profile::Behaviour, settings};
 
 impl ClientOptions {
     /// Returns the text of one of the client's decisions.

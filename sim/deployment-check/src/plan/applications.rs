@@ -7,7 +7,9 @@ use super::{
 use crate::model::{Client, ClientRole, Deployment, HiddenSetting, Settings};
 use collections::SortedSet;
 use protocol::transaction::TRANSACTION_STATE_TOPIC;
-use scenario::{Defaults, Library, PropertyMap, ScenarioError, Workload, WorkloadKind, open_question::OpenQuestion};
+use scenario::{
+    Defaults, Library, PropertyMap, ScenarioError, Workload, WorkloadKind, library_file, open_question::OpenQuestion,
+};
 
 /// The records per second. More of them would show the same outages.
 const RATE_PER_S: u32 = 10;
@@ -126,7 +128,7 @@ pub(crate) fn may_use_librdkafka(client: &Client) -> bool {
 fn starts_with_librdkafka(client: &Client) -> bool {
     let kind = if client.role == ClientRole::Producer { WorkloadKind::Produce } else { WorkloadKind::Group };
     let properties = values(&client.config);
-    if Library::Librdkafka.check_file(kind, &properties).is_err() {
+    if library_file::check_file(Library::Librdkafka, kind, &properties).is_err() {
         return false;
     }
     let mut workload = new_workload(kind, Some(Library::Librdkafka), properties);
@@ -174,7 +176,7 @@ fn simulate(
     // A default in the place of an unread value could conflict with the others.
     if !may_use_librdkafka(client)
         && !has_unread_property(client, deployment)
-        && let Err(invalid) = library.unwrap_or_default().check_file(kind, &values(&client.config))
+        && let Err(invalid) = library_file::check_file(library.unwrap_or_default(), kind, &values(&client.config))
     {
         let origin = client.config.get(&invalid.path[0]).map_or(&client.origin, |setting| &setting.origin);
         let other_way = if library.is_none() { ", or name your library with --library" } else { "" };

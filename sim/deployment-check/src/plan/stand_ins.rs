@@ -15,7 +15,9 @@ use crate::{
 };
 use collections::SortedSet;
 use metadata::config::broker_keys;
-use scenario::{Library, PropertyMap, Scenario, TimeSpan, TopicSpec, Workload, WorkloadKind, open_question::Waiver};
+use scenario::{
+    Library, PropertyMap, Scenario, TimeSpan, TopicSpec, Workload, WorkloadKind, library_file, open_question::Waiver,
+};
 
 /// A setting whose value is unknown, and the value that the check has taken.
 struct StandIn {
@@ -189,7 +191,7 @@ fn sound_client_value(client: &Client, key: &str) -> Option<String> {
     let kind = if client.role == ClientRole::Producer { WorkloadKind::Produce } else { WorkloadKind::Group };
     let setting = library.setting_of(key)?;
     let of_java = PropertyMap::from_iter([(setting, Library::Java.default_of(setting)?)]);
-    let value = library.translate(&of_java, kind).values().next()?.clone();
+    let value = library_file::translate(library, &of_java, kind).values().next()?.clone();
     if library.default_of(key) == Some(value.as_str()) {
         return None;
     }

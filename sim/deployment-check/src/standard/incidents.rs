@@ -9,7 +9,7 @@
 use crate::key_value::{KeyValue, REPLICAS_KEY};
 use collections::SortedSet;
 use metadata::config::{broker_keys, keys};
-use scenario::{ClientSettings, PropertyMap, Scenario, ScenarioFile, TimeSpan, advice::ConfigChange};
+use scenario::{ClientSettings, PropertyMap, Scenario, ScenarioFile, TimeSpan, advice::ConfigChange, library_file};
 
 /// The ends of the names of times and sizes.
 const SCALES: [&str; 4] = [".ms", ".minutes", ".bytes", ".partitions"];
@@ -100,7 +100,7 @@ pub(super) fn apply_incident(file: &ScenarioFile, base: &Scenario) -> Option<(Sc
         let stated =
             ClientSettings { properties: users.clone(), ..settings.clone() }.options(kind, base.cluster.defaults);
         settings.properties.retain(|name, _| is_scale(name) && !stated.is_stated(name));
-        settings.properties = library.translate(&settings.properties, kind);
+        settings.properties = library_file::translate(library, &settings.properties, kind);
 
         let prefix = if kind.produces() { "producer" } else { "consumer" };
         assumed.extend(with_prefix(prefix, &settings.properties));

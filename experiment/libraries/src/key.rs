@@ -1,18 +1,21 @@
 //! Pure. A modelled key of a client library, and the translation between its values and those of its setting.
 
-use super::{
+use crate::{
     literal,
     settings::{self, ClientRole, Values},
 };
-use crate::TimeSpan;
 use collections::SortedMap;
+use metadata::config::duration;
 use serde::Deserialize;
 
+/// A key of a library that sets one of the model's settings.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct LibraryKey {
+pub struct LibraryKey {
+    /// The name that the library gives it.
     #[serde(skip)]
     pub name: String,
+    /// Whether its value may be a constant or a product in the program's language.
     #[serde(skip)]
     pub is_set_in_code: bool,
     aliases: Vec<String>,
@@ -52,18 +55,22 @@ enum Unit {
 }
 
 impl LibraryKey {
+    /// Returns its name and its aliases.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         std::iter::once(&self.name).chain(&self.aliases).map(String::as_str)
     }
 
+    /// Returns the settings that get its value.
     pub fn settings(&self) -> impl Iterator<Item = &str> {
         std::iter::once(&self.sets).chain(&self.also).map(String::as_str)
     }
 
+    /// Returns whether this setting gets its value.
     pub fn sets_setting(&self, setting: &str) -> bool {
         self.settings().any(|own| own == setting)
     }
 
+    /// Returns the kinds of client that have it.
     pub fn role(&self) -> ClientRole {
         self.only.unwrap_or_else(|| settings::find(&self.sets).role)
     }
@@ -129,7 +136,8 @@ impl LibraryKey {
             return words.join(",");
         }
         match (self.unit, value.parse::<u64>()) {
-            (Unit::Duration, Ok(millis)) => TimeSpan::millis(millis).to_string(),
+            (Unit::Duration, Ok(millis)) if millis.is_multiple_of(1000) => format!("{}s", millis / 1000),
+            (Unit::Duration, Ok(millis)) => format!("{millis}ms"),
             (Unit::Kibibytes, Ok(bytes)) => bytes.div_ceil(1024).to_string(),
             (Unit::Attempts, Ok(retries)) => retries.saturating_add(1).to_string(),
             _ => value.to_owned(),
@@ -153,7 +161,7 @@ impl Unit {
         Ok(match self {
             Self::OfSetting => value.to_owned(),
             Self::Duration if value == "0" => value.to_owned(),
-            Self::Duration => TimeSpan::parse(value).or(Err("a time such as 100ms or 5s"))?.0.as_millis().to_string(),
+            Self::Duration => duration::parse(value).or(Err("a time such as 100ms or 5s"))?.as_millis().to_string(),
             Self::Fraction => value.parse::<f64>().or(Err("a number"))?.ceil().to_string(),
             Self::Kibibytes => (u64::from(positive()?) * 1024).to_string(),
             Self::Attempts => (positive()? - 1).to_string(),

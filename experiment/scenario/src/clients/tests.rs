@@ -1,5 +1,9 @@
-use super::*;
-use crate::{Defaults, FileContext, Scenario, Workload, WorkloadKind, advice::ConfigChange, load};
+use super::library_file::check_file;
+use crate::{
+    Defaults, FileContext, Library, PropertyMap, Scenario, Workload, WorkloadKind, advice::ConfigChange, load,
+};
+use history::outcomes::OutcomeName;
+use libraries::settings;
 
 fn scenario(library: &str, producer: &str, consumer: &str) -> Result<Scenario, String> {
     let mut text = "title = 't'\nduration = '30s'\ntopic = [{ name = 'a' }]\n".to_owned();
@@ -45,7 +49,8 @@ fn every_library_accepts_its_own_defaults_for_each_kind_that_it_has() {
                 continue;
             };
             let options = workload.options(Defaults::Kafka);
-            let checked = options.check(workload.is_transactional()).and(library.check_file(kind, &PropertyMap::new()));
+            let checked =
+                options.check(workload.is_transactional()).and(check_file(library, kind, &PropertyMap::new()));
             assert_eq!(checked.err().map(|invalid| invalid.message), None, "{library}: {kind:?}");
         }
     }
@@ -67,7 +72,7 @@ fn consumer_file_is_checked_with_the_keys_that_a_run_drops() {
     ] {
         let refused_key = |value: &'static str| {
             let properties = PropertyMap::from_iter(other.into_iter().chain([(key, value)]));
-            library.check_file(WorkloadKind::Group, &properties).err().map(|invalid| invalid.path.join("."))
+            check_file(library, WorkloadKind::Group, &properties).err().map(|invalid| invalid.path.join("."))
         };
         assert_eq!(refused_key(refused).as_deref(), Some(key));
         assert_eq!(refused_key(accepted), None, "{key}");

@@ -3,20 +3,24 @@
 //! A setting has the name and the default of its property in Kafka's Java clients. Those at the end of each table have
 //! no such property, and their defaults give Java's behaviour. An empty default means that the setting is not set.
 
-use crate::error::unknown;
+use crate::unknown;
 use client::Assignor;
 use serde::Deserialize;
 
 /// The kinds of client that have a setting or a key, or that a workload has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum ClientRole {
+pub enum ClientRole {
+    /// Only producers.
     Producer,
+    /// Only consumers.
     Consumer,
+    /// Producers and consumers.
     Both,
 }
 
 impl ClientRole {
+    /// Returns the role of a workload that produces, consumes or does both.
     pub fn of(produces: bool, consumes: bool) -> Self {
         match (produces, consumes) {
             (true, false) => Self::Producer,
@@ -25,24 +29,34 @@ impl ClientRole {
         }
     }
 
+    /// Returns whether the two have a kind of client in common.
     pub fn overlaps(self, other: Self) -> bool {
         self == other || self == Self::Both || other == Self::Both
     }
 }
 
-pub(crate) struct Setting {
+/// A setting of the client model.
+pub struct Setting {
+    /// Its name, which is Java's if Java has it.
     pub name: &'static str,
+    /// The kinds of client that have it.
     pub role: ClientRole,
+    /// The values that it accepts.
     pub values: Values,
+    /// Java's default.
     pub default: &'static str,
 }
 
 /// The valid values of a setting.
 #[derive(Clone, Copy)]
-pub(crate) enum Values {
+pub enum Values {
+    /// A whole number from this one on.
     AtLeast(u64),
+    /// One of these words, in any case.
     OneOf(&'static [&'static str]),
+    /// A list of assignors, with commas between them.
     Assignors,
+    /// Any text that is not empty.
     Name,
 }
 
@@ -126,7 +140,7 @@ const CONSUMER: &[(&str, Values, &str)] = &[
 
 /// An assignor of the classic rebalance protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NamedAssignor {
+pub struct NamedAssignor {
     /// The name on which the members of a group must agree.
     pub name: &'static str,
     java_class: &'static str,
@@ -140,6 +154,7 @@ impl NamedAssignor {
         format!("{JAVA_PACKAGE}{}", self.java_class)
     }
 
+    /// Returns whether members keep their partitions during a rebalance (KIP-429).
     pub fn is_cooperative(&self) -> bool {
         self.model == Assignor::CooperativeSticky
     }
@@ -158,19 +173,24 @@ const ASSIGNORS: [NamedAssignor; 4] = [
     },
 ];
 
-pub(crate) fn assignors(list: &str) -> Result<Vec<NamedAssignor>, String> {
+/// Parses a list of assignors, each by its short name or its Java class.
+///
+/// # Errors
+/// Names the first assignor that a run does not have.
+pub fn assignors(list: &str) -> Result<Vec<NamedAssignor>, String> {
     let parse = |written: &str| {
         let name = written.trim().trim_start_matches(JAVA_PACKAGE);
         let found = ASSIGNORS.into_iter().find(|known| known.name == name || known.java_class == name);
         found.ok_or_else(|| {
             let classes = ASSIGNORS.map(|known| known.qualified_class());
-            unknown("or unsupported assignor", written.trim(), classes.iter().map(String::as_str))
+            unknown("or unsupported assignor", written.trim(), &classes.each_ref().map(String::as_str))
         })
     };
     list.split(',').map(parse).collect()
 }
 
-pub(crate) fn all() -> impl Iterator<Item = Setting> {
+/// Returns every setting.
+pub fn all() -> impl Iterator<Item = Setting> {
     let tables = [(ClientRole::Both, COMMON), (ClientRole::Producer, PRODUCER), (ClientRole::Consumer, CONSUMER)];
     tables.into_iter().flat_map(|(role, table)| {
         table.iter().map(move |&(name, values, default)| Setting { name, role, values, default })
@@ -178,7 +198,7 @@ pub(crate) fn all() -> impl Iterator<Item = Setting> {
 }
 
 /// Returns a setting that the code or a profile names.
-pub(crate) fn find(name: &str) -> Setting {
+pub fn find(name: &str) -> Setting {
     all().find(|setting| setting.name == name).unwrap_or_else(|| panic!("{name} is not a setting"))
 }
 

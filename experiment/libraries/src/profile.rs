@@ -1,23 +1,25 @@
 //! Pure. The format of the files in `profiles`: a library's keys, its defaults, and how it differs from Java's clients.
 
-use super::{
+use crate::{
     Library,
     key::LibraryKey,
     settings::{self, ClientRole},
 };
-use crate::PropertyMap;
 use collections::SortedMap;
 use history::outcomes::OutcomeName;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
+/// What gregor knows about one library.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Profile {
+pub struct Profile {
+    /// The name with the calibrated version.
     pub title: String,
     /// The profile to which this one adds.
     extends: Option<Library>,
     /// Whether programs configure the library in their code, so that a value may be a constant or a product.
     pub is_set_in_code: bool,
+    /// How it differs from gregor's own client.
     pub behaviours: Vec<Behaviour>,
     /// The names under which a member offers its assignors to the group, by Java's name, if they differ.
     pub assignor_names: SortedMap<String, String>,
@@ -26,9 +28,11 @@ pub(crate) struct Profile {
     /// The other modelled keys. After parsing, all of them.
     pub keys: SortedMap<String, LibraryKey>,
     /// The settings whose default is not Java's. Parsing adds the defaults of `keys`.
-    pub defaults: PropertyMap,
+    #[serde(deserialize_with = "as_texts")]
+    pub defaults: SortedMap<String, String>,
     /// Those that differ again for a consumer.
-    pub consumer_defaults: PropertyMap,
+    #[serde(deserialize_with = "as_texts")]
+    pub consumer_defaults: SortedMap<String, String>,
     /// The lowest and the highest value with which a client starts, for each key that has narrower limits than its
     /// setting. They are in the unit of the setting.
     pub ranges: SortedMap<String, [u64; 2]>,
@@ -38,17 +42,23 @@ pub(crate) struct Profile {
     pub exclusive: Vec<String>,
     /// The keys for addresses, ids, credentials and records, of which a run has its own.
     pub replaced: KeyList,
+    /// The keys that cannot change an outcome.
     pub inert: KeyList,
+    /// The keys that can change only throughput and latency.
     pub capacity: KeyList,
+    /// The keys for which a run behaves as with their default.
     pub unmodelled: SortedMap<String, UnmodelledKey>,
 }
 
 /// Two settings of which a library refuses the first to be higher than the second.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct SettingOrder {
+pub struct SettingOrder {
+    /// The setting that must not be the higher one.
     pub lower: String,
+    /// The setting that it is compared with.
     pub higher: String,
+    /// The clients that compare them.
     pub checked_by: CheckedBy,
     /// Whether it also refuses equal values.
     #[serde(default)]
@@ -61,16 +71,19 @@ pub(crate) struct SettingOrder {
 /// The clients that check a [`SettingOrder`].
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum CheckedBy {
+pub enum CheckedBy {
+    /// Producers and consumers.
     All,
+    /// All consumers.
     Consumers,
+    /// The members of a group with the classic protocol.
     ClassicMembers,
 }
 
 /// A way in which a library differs from gregor's own client, whatever its keys say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Behaviour {
+pub enum Behaviour {
     /// A leader that is unknown or accepts no connection costs the next batch a retry.
     UnreachableLeaderCostsBatch,
     /// It costs all waiting batches of the partition a retry.
@@ -156,43 +169,54 @@ impl Behaviour {
 
 /// Names of keys. One that ends with `*` stands for all with that prefix.
 #[derive(Debug, Default, Deserialize)]
-pub(crate) struct KeyList(Vec<String>);
+pub struct KeyList(Vec<String>);
 
 impl KeyList {
+    /// Returns whether the list has a key, or a prefix of it.
     pub fn contains(&self, name: &str) -> bool {
         self.0.iter().any(|entry| entry.strip_suffix('*').map_or(entry == name, |prefix| name.starts_with(prefix)))
     }
 
+    /// Returns the keys that are listed in full.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str).filter(|entry| !entry.ends_with('*'))
     }
 }
 
+/// A key for which a run behaves as with its default.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct UnmodelledKey {
+pub struct UnmodelledKey {
+    /// The library's default, which is empty if there is none.
     #[serde(default)]
     pub default: String,
     /// Other values with which the library does no worse than a run.
     #[serde(default)]
     pub harmless: Vec<String>,
+    /// What another value could worsen.
     pub affects: Affected,
 }
 
 /// A group of outcomes that an unmodelled key could worsen.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Affected {
+pub enum Affected {
+    /// How long writes and reads wait or fail after a fault.
     Outages,
+    /// Whether and when sends succeed.
     Sends,
     /// Those of `Sends`, and the order of keys.
     Partitions,
+    /// How many records a group processes again.
     Commits,
+    /// What a group reads, and how it rebalances.
     Reads,
+    /// Every outcome.
     Everything,
 }
 
 impl Affected {
+    /// Returns the outcomes of the group.
     pub fn outcomes(self) -> &'static [OutcomeName] {
         use OutcomeName::{
             EndToEndLatency, Failed, Imbalance, Lag, Moved, ReadOutage, RebalanceTime, Rebalances, ReorderedByKey,
@@ -225,7 +249,7 @@ impl Affected {
 
 impl Profile {
     /// Parses one of the built-in files.
-    pub(super) fn parse(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         let mut profile: Self = toml::from_str(text).expect("a test parses every profile");
         for name in std::mem::take(&mut profile.as_in_java) {
             profile.keys.insert(name, LibraryKey::default());
@@ -244,7 +268,7 @@ impl Profile {
                 ClientRole::Producer | ClientRole::Both => &mut profile.defaults,
             };
             for setting in key.settings() {
-                defaults.set(setting, &value);
+                defaults.insert(setting.to_owned(), value.clone());
             }
         }
 
@@ -279,6 +303,7 @@ impl Profile {
         self.keys.values().find(|key| key.sets_setting(setting) && key.role().overlaps(role))
     }
 
+    /// Returns the default of a setting for this kind of client.
     pub fn default_of(&self, setting: &str, role: ClientRole) -> &str {
         let of_consumer = self.consumer_defaults.get(setting).filter(|_| role == ClientRole::Consumer);
         match of_consumer.or_else(|| self.defaults.get(setting)) {
@@ -286,6 +311,12 @@ impl Profile {
             None => settings::find(setting).default,
         }
     }
+}
+
+/// Reads a table whose numbers and booleans have no quotes.
+fn as_texts<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SortedMap<String, String>, D::Error> {
+    let text_of = |value: toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    Ok(toml::Table::deserialize(deserializer)?.into_iter().map(|(name, value)| (name, text_of(value))).collect())
 }
 
 fn add_missing<V: Clone>(own: &mut SortedMap<String, V>, inherited: &SortedMap<String, V>) {

@@ -6,7 +6,7 @@ const TIME_UNITS: [(&str, f64); 4] =
 
 /// Returns `WaitForAll` for `sarama.WaitForAll`, `10000` for `10e3` and `5000ms` for `5 * time.Second`, and the same for
 /// each element of a list. Any other text stays as it is.
-pub(super) fn simplify(value: &str) -> String {
+pub fn simplify(value: &str) -> String {
     let mut elements = Vec::new();
     for element in value.trim_matches(['[', ']']).split(',') {
         let element = element.trim().trim_matches(['\'', '"']);

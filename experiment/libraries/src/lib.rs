@@ -1,25 +1,20 @@
 //! Pure. The client libraries that a workload can name, such as librdkafka or Sarama.
 //!
-//! A run always uses gregor's own client. A library's *profile*, a file in `library/profiles`, makes it behave like that
+//! A run always uses gregor's own client. A library's *profile*, a file in `profiles`, makes it behave like that
 //! library: it maps the library's *keys* to the *settings* of the model, gives their defaults, and classifies all other
 //! keys. `tests/calibration` compares each profile with the real library on Apache Kafka.
 
-pub(crate) mod key;
-mod literal;
-pub(crate) mod profile;
-pub(crate) mod settings;
-#[cfg(test)]
-mod tests;
+pub mod key;
+pub mod literal;
+pub mod profile;
+pub mod settings;
 
-use crate::{
-    ClientOptions, ClientSettings, Defaults, InvalidValue, PropertyMap, TimeSpan, WorkloadKind, error::unknown,
-};
 use history::outcomes::OutcomeName;
-use metadata::config::keys::is_security_key;
+use metadata::config::{duration, keys::is_security_key};
+
 use profile::{Behaviour, Profile};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
-use settings::{ClientRole, NamedAssignor};
 use std::{fmt, ops::RangeInclusive, str::FromStr, sync::OnceLock};
 
 /// A client library, such as `"librdkafka"`. A version may follow, as in `"java 3.6"`.
@@ -126,21 +121,22 @@ impl Library {
 
     fn profile_text(self) -> &'static str {
         match self {
-            Self::Java => include_str!("library/profiles/java.toml"),
-            Self::Java3 => include_str!("library/profiles/java-3.toml"),
-            Self::Java2 => include_str!("library/profiles/java-2.toml"),
-            Self::Librdkafka => include_str!("library/profiles/librdkafka.toml"),
-            Self::Spring => include_str!("library/profiles/spring.toml"),
-            Self::Sarama => include_str!("library/profiles/sarama.toml"),
-            Self::KafkaJs => include_str!("library/profiles/kafkajs.toml"),
-            Self::FranzGo => include_str!("library/profiles/franz-go.toml"),
-            Self::KafkaGo => include_str!("library/profiles/kafka-go.toml"),
-            Self::KafkaPython => include_str!("library/profiles/kafka-python.toml"),
-            Self::KafkaPython2 => include_str!("library/profiles/kafka-python-2.toml"),
+            Self::Java => include_str!("profiles/java.toml"),
+            Self::Java3 => include_str!("profiles/java-3.toml"),
+            Self::Java2 => include_str!("profiles/java-2.toml"),
+            Self::Librdkafka => include_str!("profiles/librdkafka.toml"),
+            Self::Spring => include_str!("profiles/spring.toml"),
+            Self::Sarama => include_str!("profiles/sarama.toml"),
+            Self::KafkaJs => include_str!("profiles/kafkajs.toml"),
+            Self::FranzGo => include_str!("profiles/franz-go.toml"),
+            Self::KafkaGo => include_str!("profiles/kafka-go.toml"),
+            Self::KafkaPython => include_str!("profiles/kafka-python.toml"),
+            Self::KafkaPython2 => include_str!("profiles/kafka-python-2.toml"),
         }
     }
 
-    pub(crate) fn profile(self) -> &'static Profile {
+    /// Returns the parsed profile.
+    pub fn profile(self) -> &'static Profile {
         static PROFILES: [OnceLock<Profile>; Library::ALL.len()] = [const { OnceLock::new() }; Library::ALL.len()];
         PROFILES[self as usize].get_or_init(|| Profile::parse(self.profile_text()))
     }
@@ -156,7 +152,7 @@ impl Library {
     }
 
     /// Returns whether it refuses a list with a cooperative and an eager assignor.
-    pub(crate) fn refuses_mixed_assignors(self) -> bool {
+    pub fn refuses_mixed_assignors(self) -> bool {
         self.profile().behaviours.contains(&Behaviour::RefusesMixedAssignors)
     }
 
@@ -175,11 +171,11 @@ impl Library {
     }
 
     /// Returns whether an unmodelled key has its default, or a value with which the library does no worse than a run.
-    pub(crate) fn is_harmless(self, name: &str, value: &str) -> bool {
+    pub fn is_harmless(self, name: &str, value: &str) -> bool {
         let profile = self.profile();
         let Some(key) = profile.unmodelled.get(name) else { return false };
         let value = if profile.is_set_in_code { literal::simplify(value) } else { value.to_owned() };
-        let is_default_time = TimeSpan::parse(&value).is_ok_and(|time| TimeSpan::parse(&key.default) == Ok(time));
+        let is_default_time = duration::parse(&value).is_ok_and(|time| duration::parse(&key.default) == Ok(time));
         is_default_time || value.eq_ignore_ascii_case(&key.default) || key.harmless.contains(&value)
     }
 
@@ -205,67 +201,8 @@ impl Library {
         self.profile().key(key).map(|key| key.sets.as_str())
     }
 
-    /// Translates properties of the Java clients for a kind of workload. It leaves out those for which the library has
-    /// no key.
-    pub fn translate(self, properties: &PropertyMap, kind: WorkloadKind) -> PropertyMap {
-        let role = ClientRole::of(kind.produces(), kind.consumes());
-        let mut translated = PropertyMap::new();
-        for (setting, value) in properties.iter() {
-            if let Some(key) = self.profile().key_for(setting, role).filter(|key| key.sets == *setting) {
-                translated.set(&key.name, key.write(value));
-            }
-        }
-        translated
-    }
-
-    /// Rejects what the library refuses in a client's own properties, but a run would not see: a key that it drops,
-    /// or a short name of an assignor, which only a scenario may give Java's clients.
-    ///
-    /// # Errors
-    /// The library would not create the client. The path is the key, which may have its default.
-    pub fn check_file(self, kind: WorkloadKind, properties: &PropertyMap) -> Result<(), InvalidValue> {
-        let written =
-            ClientSettings { library: Some(self), properties: properties.clone(), ..ClientSettings::default() };
-        let options = written.options(kind, Defaults::Kafka);
-        // A library also checks the ranges of the other kind's keys.
-        options.check_ranges()?;
-        if !kind.consumes() {
-            return Ok(());
-        }
-
-        self.check_group_keys(properties)?;
-        match self {
-            Self::Librdkafka => check_receive_size(properties, &options),
-            Self::KafkaPython | Self::KafkaPython2 => check_idle_time(properties, &options),
-            _ => Ok(()),
-        }
-    }
-
-    fn check_group_keys(self, properties: &PropertyMap) -> Result<(), InvalidValue> {
-        const STRATEGY: &str = "partition.assignment.strategy";
-        const PROTOCOL_TYPE: &str = "group.protocol.type";
-        if self.is_java()
-            && let Some(list) = properties.get(STRATEGY)
-            && let Ok(assignors) = settings::assignors(list)
-        {
-            let classes = Vec::from_iter(assignors.iter().map(NamedAssignor::qualified_class));
-            if !list.split(',').map(str::trim).eq(classes.iter().map(String::as_str)) {
-                let message = format!("Java's clients load an assignor by its class: write {}", classes.join(","));
-                return Err(InvalidValue::at(&[STRATEGY], message));
-            }
-        }
-
-        let protocol = properties.get("group.protocol");
-        let has_consumer_protocol = protocol.is_some_and(|protocol| protocol.trim().eq_ignore_ascii_case("consumer"));
-        if self == Self::Librdkafka && has_consumer_protocol && properties.contains_key(PROTOCOL_TYPE) {
-            let message = format!("{PROTOCOL_TYPE} cannot be set with group.protocol=consumer: remove one of them");
-            return Err(InvalidValue::at(&[PROTOCOL_TYPE], message));
-        }
-        Ok(())
-    }
-
     /// Returns the first library that models this key. A plain word, which any application could use, has none.
-    pub(crate) fn with_key(name: &str) -> Option<Self> {
+    pub fn with_key(name: &str) -> Option<Self> {
         let is_plain_word = name.chars().all(|letter| letter.is_ascii_lowercase());
         let mut owners = Self::ALL.into_iter().filter(|library| library.profile().key(name).is_some());
         owners.find(|library| *library == Self::Java || !is_plain_word)
@@ -282,44 +219,9 @@ impl Library {
     }
 }
 
-/// A consumer of librdkafka needs room for the largest fetch (`rd_kafka_conf_finalize`).
-fn check_receive_size(properties: &PropertyMap, options: &ClientOptions) -> Result<(), InvalidValue> {
-    const RECEIVE: &str = "receive.message.max.bytes";
-    const FETCH: &str = "fetch.max.bytes";
-    const OVERHEAD_BYTES: u64 = 512;
-    let stated = |name: &str| properties.get(name).and_then(|value| value.trim().parse::<u64>().ok());
-    let of_setting = |name: &str| options.text(name).parse::<u64>().unwrap_or(0);
-
-    let mut fetch = of_setting(FETCH);
-    if !options.is_stated(FETCH) {
-        // The library fits the default to its queue and to the largest message.
-        let queue = stated("queued.max.messages.kbytes").unwrap_or(u64::MAX).saturating_mul(1024);
-        fetch = fetch.min(queue).max(of_setting("max.request.size"));
-    }
-    let least = fetch.saturating_add(OVERHEAD_BYTES);
-    if stated(RECEIVE).is_none_or(|bytes| bytes >= least) {
-        return Ok(());
-    }
-    let message =
-        format!("librdkafka refuses this {RECEIVE} with {FETCH}={fetch}: write {least} or more, or lower {FETCH}");
-    Err(InvalidValue::at(&[RECEIVE], message))
-}
-
-/// A consumer of kafka-python must keep an idle connection for longer than it waits for a response.
-fn check_idle_time(properties: &PropertyMap, options: &ClientOptions) -> Result<(), InvalidValue> {
-    const IDLE: &str = "connections_max_idle_ms";
-    const REQUEST: &str = "request_timeout_ms";
-    let idle = properties.get(IDLE).map_or_else(|| "540000".to_owned(), |value| literal::simplify(value));
-    let request = options.time("request.timeout.ms").as_millis();
-    if !idle.parse::<u128>().is_ok_and(|millis| millis <= request) {
-        return Ok(());
-    }
-    let message = format!(
-        "a consumer of kafka-python refuses {IDLE}={idle} with {REQUEST}={request}: write {IDLE}={} or more, or lower \
-         {REQUEST}",
-        request + 1
-    );
-    Err(InvalidValue::at(&[if properties.contains_key(IDLE) { IDLE } else { REQUEST }], message))
+/// Describes an unknown word, with the nearest valid one or else with all of them.
+fn unknown(what: &str, word: &str, valid: &[&str]) -> String {
+    protocol::wording::unknown(what, word, valid.iter().copied(), &format!("write one of {}", valid.join(", ")))
 }
 
 impl FromStr for Library {
@@ -335,7 +237,7 @@ impl FromStr for Library {
 
         let mut family = Self::ALL.to_vec();
         family.retain(|library| library.name().split(' ').next() == Some(name));
-        let Some(oldest) = family.last() else { return Err(unknown("library", name, Self::ALL.map(Self::name))) };
+        let Some(oldest) = family.last() else { return Err(unknown("library", name, &Self::ALL.map(Self::name))) };
 
         let found = family.iter().find(|library| version.is_empty() || library.covers(version.trim()));
         found.copied().ok_or_else(|| {
