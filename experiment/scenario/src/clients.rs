@@ -108,7 +108,7 @@ impl ClientOptions {
     }
 
     /// Returns the value of a setting, stated or by default.
-    pub(crate) fn text(&self, name: &str) -> &str {
+    pub fn text(&self, name: &str) -> &str {
         if let Some(value) = self.stated.get(name) {
             return value;
         }
@@ -135,7 +135,8 @@ impl ClientOptions {
         self.assignment(setting, self.text(setting))
     }
 
-    pub(crate) fn assignment(&self, setting: &str, value: &str) -> String {
+    /// Returns `KEY=VALUE` for a setting, as the library writes it.
+    pub fn assignment(&self, setting: &str, value: &str) -> String {
         format!("{}={}", self.key_name(setting), self.written(setting, value))
     }
 
@@ -164,7 +165,8 @@ impl ClientOptions {
         self.stated.contains_key(name)
     }
 
-    pub(crate) fn is(&self, name: &str, value: &str) -> bool {
+    /// Returns whether a setting has this value, in any case.
+    pub fn is(&self, name: &str, value: &str) -> bool {
         self.text(name).eq_ignore_ascii_case(value)
     }
 

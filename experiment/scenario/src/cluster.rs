@@ -1,7 +1,7 @@
 //! Pure. The `[cluster]` table: the nodes, their racks and their server properties.
 
 use crate::{
-    ByteSize, CopiedProperties, InvalidValue, KafkaVersion, PropertyMap, TimeSpan, differences, is_default, is_one,
+    ByteSize, CopiedProperties, InvalidValue, KafkaVersion, PropertyMap, TimeSpan, is_default, is_one,
     version::ZOOKEEPER_SESSION,
 };
 use collections::{SortedMap, SortedSet};
@@ -31,6 +31,20 @@ const DELAY_US_MAX: u64 = 1_000_000;
 const RACK_DELAY_MAX: Duration = Duration::from_millis(200);
 /// The one-way delays that must fit into the election timeout. gregor's Raft needs a round trip within half of it.
 const ELECTION_DELAYS: u64 = 5;
+
+/// The server properties of [`Defaults::Kafka`]. `docs/differences.md` gives the reason for each.
+pub const KAFKA_PROPERTIES: &[(&str, &str)] = &[
+    ("gregor.fast.failover.enable", "false"),
+    ("broker.heartbeat.interval.ms", "2000"),
+    ("broker.session.timeout.ms", "9000"),
+    ("controller.quorum.election.timeout.ms", "1000"),
+    ("gregor.unclean.recovery.enable", "false"),
+    ("gregor.log.dir.io.timeout.ms", "31536000000"),
+    ("gregor.log.background.flush.interval.ms", "0"),
+    ("gregor.single.machine.sync.enable", "false"),
+    ("queued.max.requests", "1"),
+    ("sasl.server.max.receive.size", "524288"),
+];
 
 /// The server properties of [`Defaults::Short`], some of which are below Kafka's limits.
 const SHORT: [(&str, &str); 32] = [
@@ -271,7 +285,9 @@ impl ClusterSpec {
     fn default_properties(&self) -> Vec<(&'static str, String)> {
         let mut properties: Vec<(&str, String)> = match self.defaults {
             Defaults::Gregor => Vec::new(),
-            Defaults::Kafka => differences::kafka_properties()
+            Defaults::Kafka => KAFKA_PROPERTIES
+                .iter()
+                .copied()
                 .chain(self.former_defaults())
                 .map(|(name, value)| (name, value.to_owned()))
                 .collect(),

@@ -8,7 +8,7 @@ const ACCEPTED: &str = "key-order";
 
 impl Scenario {
     /// Returns the topics that get records with keys, and that a client reads in order. A share group does not.
-    pub(crate) fn keyed_topics_in_order(&self) -> impl Iterator<Item = &str> {
+    pub fn keyed_topics_in_order(&self) -> impl Iterator<Item = &str> {
         // With the short defaults, a producer writes every key to every partition.
         let has_keys = |producers: &&Workload| {
             producers.kind() == WorkloadKind::Produce

@@ -8,7 +8,6 @@
 //! `#[schemars(extend("x-internal" = true))]`, the entry is in `sim/scenario-internals.md`, and no message suggests
 //! it.
 
-pub mod advice;
 mod as_text;
 pub mod assertion;
 mod boundary;
@@ -20,7 +19,6 @@ mod cluster;
 pub mod condition;
 mod conflicts;
 mod database;
-pub mod differences;
 mod error;
 mod expect;
 pub mod external;
@@ -48,6 +46,7 @@ pub mod schedule;
 pub mod schema;
 mod selector;
 mod service;
+mod setting_values;
 mod shares;
 mod size;
 mod step;
@@ -64,7 +63,7 @@ pub use boundary::Boundary;
 pub use byte_size::ByteSize;
 pub use calls::{CallApi, CountedCalls, Peer};
 pub use clients::{ClientOptions, CommitUnit, Partitioner, RecordHandling, library_file};
-pub use cluster::{ClusterSpec, Defaults, FIRST_CONTROLLER, OPEN_PROPERTY, VERSION_LIMIT};
+pub use cluster::{ClusterSpec, Defaults, FIRST_CONTROLLER, KAFKA_PROPERTIES, OPEN_PROPERTY, VERSION_LIMIT};
 pub use database::DatabaseAddress;
 pub use error::{InvalidValue, ScenarioError};
 pub use expect::{Bounds, Expect, Expectation, MissedExpectation};
@@ -78,13 +77,14 @@ pub use properties::PropertyMap;
 pub use quotas::ClientQuotas;
 pub use selector::{ClusterView, NodeSelector, PartitionView};
 pub use service::ErrorClaim;
+pub use setting_values::{ClientSetting, topic_config};
 pub use shares::DEAD_LETTER_TOPIC;
 pub use step::{StepAction, StepFault};
 pub use time_span::TimeSpan;
 pub use timeline::{ClientSplit, DiskDelays, TimelineStep};
 pub use topic::TopicSpec;
 pub use verdict::{FailureKind, OMITTED_STEP, RunEvidence, RunFailure};
-pub use version::KafkaVersion;
+pub use version::{KafkaVersion, ZOOKEEPER_SESSION};
 pub use workload::{
     ClientSettings, ConsumeWorkload, DeliverySemantics, DistinctOutputs, EFFECTS, GroupWorkload, InputUrl, InputValues,
     InternalKind, InternalWorkload, OutputCounts, PipelineWorkload, PoisonHandling, PoisonRecords, ProduceWorkload,

@@ -165,7 +165,7 @@ fn set_property(all: Vec<&mut ClientSettings>, produces: bool, name: &str, value
 
 impl Scenario {
     /// Sets one key of a matrix.
-    pub(crate) fn apply(&mut self, key: &str, value: &str) -> Result<(), String> {
+    pub fn apply(&mut self, key: &str, value: &str) -> Result<(), String> {
         match key.split_once('.').unwrap_or((key, "")) {
             ("cluster", "brokers") => self.cluster.brokers = number(key, value)?,
             ("cluster", "defaults") => {

@@ -38,7 +38,7 @@ impl Scenario {
     }
 
     /// Returns whether a topic's `cleanup.policy` has this word at the start, or after an operation.
-    pub(crate) fn may_have_policy(&self, topic: &TopicSpec, word: &str) -> bool {
+    pub fn may_have_policy(&self, topic: &TopicSpec, word: &str) -> bool {
         self.any_policy(topic, |policy| policy.contains(word))
     }
 

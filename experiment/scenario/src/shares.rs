@@ -89,7 +89,7 @@ impl Scenario {
     }
 
     /// Returns how many records the share groups cannot process, if no producer restarts.
-    pub(crate) fn poison_records(&self) -> u64 {
+    pub fn poison_records(&self) -> u64 {
         let writers = |topic: &str| self.clients().filter(|it| it.kind().produces() && it.topic() == topic).count();
         self.share_workloads().map(|load| (load.poison.records.len() * writers(&load.topic)) as u64).sum()
     }

@@ -64,7 +64,7 @@ impl Scenario {
     }
 
     /// Returns whether a client runs while a topic that it names is missing, and the brokers allow it to create that.
-    pub(crate) fn may_auto_create_topic(&self) -> bool {
+    pub fn may_auto_create_topic(&self) -> bool {
         let misses_topic = |(number, client): (i32, &Workload)| {
             let runs = self.earliest_start(number)..self.planned_stop(number).unwrap_or(Duration::MAX);
             let mut absences = client.topics().flat_map(|topic| self.planned_absences(topic));

@@ -1,7 +1,7 @@
 //! Pure. The version of Kafka that a scenario describes, and whether it has ZooKeeper.
 //!
 //! gregor's brokers follow [`KafkaVersion::CALIBRATED`]. For an older version, a run sets the defaults of that version,
-//! ignores what it ignored, and rejects what it could not do. What remains is in [`crate::differences`]. The sources are
+//! ignores what it ignored, and rejects what it could not do. What remains is in `docs/differences.md`. The sources are
 //! Kafka's upgrade notes, and the key definitions in `tests/calibration/keys`.
 
 use crate::{AdminOperation, ClusterSpec, Defaults, InvalidValue, Scenario, Workload, WorkloadKind, ignored::NoEffect};
@@ -90,7 +90,7 @@ const FORMER_DEFAULTS: [(KafkaVersion, &str, &str); 12] = [
 
 /// The time for which a failed broker stays registered in ZooKeeper. A run gives it to its controllers, as the session
 /// of a broker.
-pub(crate) const ZOOKEEPER_SESSION: &str = "zookeeper.session.timeout.ms";
+pub const ZOOKEEPER_SESSION: &str = "zookeeper.session.timeout.ms";
 /// ZooKeeper grants no shorter session than two of its ticks (`minSessionTimeout`), which usually last 2 s.
 const ZOOKEEPER_SESSION_MIN_MS: u64 = 4_000;
 /// The server properties that take the place of [`ZOOKEEPER_SESSION`] with KRaft.

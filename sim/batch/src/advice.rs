@@ -7,11 +7,8 @@ use super::{
 use analysis::failure::{self, process_failure};
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes, Scope};
-use scenario::{
-    Bounds, MissedExpectation, Scenario,
-    advice::{self, ConfigChange, DecidingSettings, Goal, Trial},
-    assertion::AssertionResult,
-};
+use knowledge::advice::{self, ConfigChange, DecidingSettings, Goal, Trial};
+use scenario::{Bounds, MissedExpectation, Scenario, assertion::AssertionResult};
 use sim::run::{FailureKind, Finding, RunOutcome};
 
 /// How many further seeds are tried, to find one that also shows the harm.

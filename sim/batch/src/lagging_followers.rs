@@ -8,10 +8,8 @@ use analysis::{
     report::{advice::AdviceItem, text},
 };
 use history::outcomes::OutcomeName;
-use scenario::{
-    Scenario,
-    advice::{LeaderCrash, UNREPLICATED_RECORDS},
-};
+use knowledge::advice::{LeaderCrash, UNREPLICATED_RECORDS};
+use scenario::Scenario;
 use serde::Serialize;
 use sim::{run::RunOutcome, search::token::SimJob};
 use std::path::Path;

@@ -18,7 +18,7 @@ use crate::{
 };
 use analysis::report::text::wrap;
 use batch::BatchError;
-use scenario::advice::Trial;
+use knowledge::advice::Trial;
 
 /// All that a user asks of a check.
 pub struct CheckRequest {

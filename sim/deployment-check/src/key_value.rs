@@ -1,6 +1,6 @@
 //! Pure. A setting with its value, named as in a scenario's `[matrix]`, and Kafka's words for it.
 
-use scenario::advice::ConfigChange;
+use knowledge::advice::ConfigChange;
 use serde::{Serialize, Serializer};
 use std::fmt;
 

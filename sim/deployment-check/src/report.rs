@@ -18,9 +18,9 @@ use analysis::report::{
 };
 use collections::SortedMap;
 use history::outcomes::OutcomeName;
+use knowledge::advice::{ConfigChange, OutcomeShift, Trial};
 use page::Page;
 use protocol::wording::counted;
-use scenario::advice::{ConfigChange, OutcomeShift, Trial};
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use table::{COLUMNS, has_row};

@@ -16,9 +16,10 @@ use batch::{
     advice::{self, AdviceCase},
     runner::{self, CachingRunner},
 };
+use knowledge::advice::Trial;
 use protocol::wording;
 use runtime::task::block_on_real;
-use scenario::{Scenario, advice::Trial};
+use scenario::Scenario;
 use sim::run::RunOutcome;
 use std::ops::RangeInclusive;
 

@@ -14,10 +14,10 @@ use analysis::{
     report::text::{quoted, wrap},
 };
 use collections::SortedSet;
+use knowledge::advice::Trial;
 use protocol::wording::{counted, counted_as};
 use scenario::{
     TimeSpan,
-    advice::Trial,
     open_question::{OpenQuestion, Waiver},
 };
 use serde::{Serialize, Serializer};

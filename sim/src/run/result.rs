@@ -12,11 +12,13 @@ use crate::{
 };
 use collections::SortedMap;
 use history::outcomes::{CompletedRebalance, DelaySeries, Fates, OutcomeName, Outcomes, OwnerPeriods, Scope};
+use knowledge::{
+    advice::LeaderCrash,
+    questions::{Caveat, RunQuestions},
+};
 use scenario::{
     FailureKind, MissedExpectation, RunFailure, Scenario,
-    advice::LeaderCrash,
     assertion::{AssertionResult, AssertionSubject, AssertionVerdict},
-    open_question::{Caveat, RunQuestions},
     schedule::OmittedStep,
 };
 use serde::{Deserialize, Serialize};
@@ -261,7 +263,7 @@ impl RunOutcome {
         if let Some(result) = self.unexecuted_assertion().filter(|_| self.failure.is_none()) {
             return format!("the {} was not executed.", result.assertion);
         }
-        if self.is_inconclusive() && self.questions.open.iter().any(scenario::differences::replaces_missed_limits) {
+        if self.is_inconclusive() && self.questions.open.iter().any(knowledge::differences::replaces_missed_limits) {
             return "the run misses a limit, but does not show that your cluster would.".into();
         }
         if self.is_inconclusive() {

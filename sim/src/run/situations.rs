@@ -8,15 +8,15 @@ use crate::{
 };
 use client::Acks;
 use collections::SortedSet;
+use knowledge::advice::LeaderCrash;
 use metadata::config::topic_keys;
 use scenario::{
     Scenario, Workload,
-    advice::LeaderCrash,
     fault::{DiskEffect, FaultKind, NetworkEffect, ProcessEffect, TargetKind},
     open_question::Situation,
 };
 
-/// Returns the value of [`scenario::open_question::RunFacts::observed`].
+/// Returns the value of [`knowledge::questions::RunFacts::observed`].
 pub(super) fn observed(scenario: &Scenario, causes: &Causes, ledger: &Ledger) -> SortedSet<Situation> {
     let image = &ledger.metadata.image;
     let mut situations = SortedSet::new();
@@ -76,7 +76,7 @@ pub(super) fn observed(scenario: &Scenario, causes: &Causes, ledger: &Ledger) ->
     situations
 }
 
-/// Returns the value of [`scenario::open_question::RunFacts::below_min_isr_ms`].
+/// Returns the value of [`knowledge::questions::RunFacts::below_min_isr_ms`].
 pub(super) fn below_min_isr_ms(scenario: &Scenario, causes: &Causes, ledger: &Ledger) -> u64 {
     let mut longest = std::time::Duration::ZERO;
     for (tp, partition) in &causes.partitions {
@@ -91,7 +91,7 @@ pub(super) fn below_min_isr_ms(scenario: &Scenario, causes: &Causes, ledger: &Le
     longest.as_millis() as u64
 }
 
-/// Returns the value of [`scenario::open_question::RunFacts::topics_without_leader_crash`].
+/// Returns the value of [`knowledge::questions::RunFacts::topics_without_leader_crash`].
 pub(super) fn topics_without_leader_crash(causes: &Causes, ledger: &Ledger) -> SortedSet<String> {
     let image = &ledger.metadata.image;
     let mut topics: SortedSet<String> = image.topics().map(|topic| topic.name.to_string()).collect();

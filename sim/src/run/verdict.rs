@@ -11,10 +11,13 @@ use crate::{
 };
 use collections::SortedMap;
 use history::outcomes::{FinalLog, MeasuredRecord, Measurements, OutcomeMeter, OutcomeName, Scope};
+use knowledge::{
+    differences::doubt_missed_limits,
+    questions::{RunFacts, caveats, questions_about},
+};
 use scenario::{
     MissedExpectation, RunEvidence, Scenario,
     fault::FaultKind,
-    open_question::RunFacts,
     schedule::{OmissionKind, OmittedStep},
 };
 
@@ -203,15 +206,15 @@ impl Runner {
             is_on_kafka: false,
             has_real_clients: false,
         };
-        let mut questions = scenario.questions_about(&facts);
+        let mut questions = questions_about(scenario, &facts);
         let has_only_missed_limits =
             judged.failure.as_ref().is_some_and(|failure| failure.kind == FailureKind::Expectation)
                 && scenario.late_recovery(self.recovery_time).is_none();
-        if has_only_missed_limits && scenario.doubt_missed_limits(&facts, &judged.missed, &mut questions) {
+        if has_only_missed_limits && doubt_missed_limits(scenario, &facts, &judged.missed, &mut questions) {
             judged.failure = None;
             judged.missed.clear();
         }
-        let mut caveats = scenario.caveats(&facts, &questions);
+        let mut caveats = caveats(scenario, &facts, &questions);
         caveats.extend(questions.notes_about(&Vec::from_iter(judged.missed.iter().map(|missed| missed.name))));
         let mut outcome = RunOutcome {
             caveats,

@@ -45,7 +45,7 @@ impl ClientOptions {
     }
 
     /// Returns the assignors under Java's names, whatever the library calls them in a group.
-    pub(crate) fn listed_assignors(&self) -> Vec<NamedAssignor> {
+    pub fn listed_assignors(&self) -> Vec<NamedAssignor> {
         settings::assignors(self.text(STRATEGY)).expect("the property was validated")
     }
 

@@ -1,8 +1,5 @@
 use super::library_file::check_file;
-use crate::{
-    Defaults, FileContext, Library, PropertyMap, Scenario, Workload, WorkloadKind, advice::ConfigChange, load,
-};
-use history::outcomes::OutcomeName;
+use crate::{Defaults, FileContext, Library, PropertyMap, Scenario, Workload, WorkloadKind, load};
 use libraries::settings;
 
 fn scenario(library: &str, producer: &str, consumer: &str) -> Result<Scenario, String> {
@@ -229,44 +226,6 @@ fn consumer_is_rejected_when_its_library_would_not_create_it() {
         ("kafka-python", "request_timeout_ms = 5000"),
     ] {
         assert_eq!(scenario(library, "", consumer).err(), None);
-    }
-}
-
-#[test]
-fn advice_leaves_out_timeout_that_the_library_refuses() {
-    let mut outcomes = history::outcomes::Outcomes::default();
-    outcomes.set(OutcomeName::WriteOutage, Some(30_000));
-    let goals = [(OutcomeName::WriteOutage, crate::Bounds::exactly(0))];
-    for (library, expected) in [
-        ("kafka-python", "producer.request_timeout_ms=5000 consumer.request_timeout_ms=5000"),
-        ("kafka-python 2", "producer.request_timeout_ms=5000"),
-    ] {
-        let deciding = crate::advice::DecidingSettings::new();
-        let changes = crate::advice::candidates(&scenario(library, "", "").unwrap(), &goals, &outcomes, &deciding);
-        let tried = Vec::from_iter(changes.iter().map(ToString::to_string));
-        assert!(tried.iter().any(|change| change == expected), "{library}: {tried:?}");
-    }
-}
-
-#[test]
-fn advice_has_the_keys_and_values_of_the_library() {
-    for (library, requirement, expected) in [
-        ("librdkafka", "producer.request.timeout.ms<=5000", "producer.socket.timeout.ms=5000"),
-        ("librdkafka", "consumer.commit.on.delivery=false", "consumer.enable.auto.offset.store=false"),
-        ("librdkafka", "consumer.max.poll.records<=10", ""),
-        ("sarama", "consumer.request.timeout.ms<=5000", "consumer.Net.ReadTimeout=5s"),
-        ("sarama", "producer.retries>=2147483647", "producer.Producer.Retry.Max=1200"),
-        ("kafkajs", "consumer.max.poll.interval.ms>=300000", "consumer.sessionTimeout=300000"),
-        ("kafkajs", "producer.waits=true", "producer.waits=true"),
-        ("java", "producer.waits=true", ""),
-        ("kafka-go", "producer.acks=all", "producer.RequiredAcks=RequireAll"),
-        ("kafka-go", "producer.retries>=2147483647", "producer.MaxAttempts=120"),
-    ] {
-        let before = scenario(library, "", "").unwrap();
-        let change = ConfigChange::meeting(&before, &[requirement]);
-        assert_eq!(change.to_string(), expected);
-        let after = change.applied_to(&before).unwrap_or(before);
-        assert_eq!(ConfigChange::meeting(&after, &[requirement]), ConfigChange::default(), "{expected}");
     }
 }
 

@@ -4,7 +4,7 @@
 //! default of 0 for its own records. So a scenario can allow losses in one topic, and none in the others.
 
 use super::{Bounds, Expect, MissedExpectation};
-use crate::{InvalidValue, Scenario, Workload, error::unknown, open_question::RunFacts};
+use crate::{InvalidValue, Scenario, Workload, error::unknown};
 use collections::SortedSet;
 use history::outcomes::{Measurements, OutcomeName, Outcomes, Scope};
 
@@ -82,7 +82,7 @@ impl Scenario {
     }
 
     /// Returns all bounds of an outcome: those of the whole run, and those of each scope that states some.
-    pub(crate) fn all_bounds(&self, name: OutcomeName) -> impl Iterator<Item = Bounds> {
+    pub fn all_bounds(&self, name: OutcomeName) -> impl Iterator<Item = Bounds> {
         std::iter::once(self.expectation(name))
             .chain(self.expect.scoped().filter_map(move |(_, table)| table.get(name)))
     }
@@ -125,41 +125,6 @@ impl Scenario {
         let mut missed = self.missed_expectations(&rest);
         missed.extend(of_scopes.into_iter().filter(MissedExpectation::is_missed));
         missed
-    }
-
-    /// Returns the value that a passing run has under each upper limit on an outcome that covers the records of a topic,
-    /// for their producer or else for `group`. It is 0 where the run does not show it.
-    pub(crate) fn limited_values(
-        &self,
-        name: OutcomeName,
-        topic: &str,
-        group: Option<&str>,
-        run: &RunFacts,
-    ) -> Vec<u64> {
-        let mut values = Vec::new();
-        for (scope, table) in self.expect.scoped().filter(|(scope, _)| scope.covers(topic, group)) {
-            if table.get(name).is_some_and(|bounds| bounds.max.is_some()) {
-                values.push(scope.value_in(&run.scoped, name).unwrap_or(0));
-            }
-        }
-
-        let replacing = self.scopes_replacing_default(name);
-        if self.expectation(name).max.is_some() && !replacing.iter().any(|scope| scope.covers(topic, group)) {
-            values.push(if replacing.is_empty() { run.outcomes.get(name).unwrap_or(0) } else { 0 });
-        }
-        values
-    }
-
-    /// Returns whether an outcome is 0 in the whole run, or under a limit that covers a workload. What has happened to
-    /// another topic or group answers no question about that limit.
-    pub(crate) fn was_spared(&self, name: OutcomeName, workload: &Workload, run: &RunFacts) -> bool {
-        let Some(of_run) = run.outcomes.get(name) else { return false };
-        let group = workload.kind().joins_group().then(|| workload.group());
-        let has_pattern = matches!(workload, Workload::Group(members) if members.pattern.is_some());
-        let matched = self.topics.iter().filter(|_| has_pattern).map(|topic| topic.name.as_str());
-
-        let mut topics = workload.topics().chain(matched);
-        of_run == 0 || topics.any(|topic| self.limited_values(name, topic, group.as_deref(), run).contains(&0))
     }
 
     /// Rejects a table about a topic or a group that does not exist, or with an outcome that the scope lacks.
@@ -215,7 +180,6 @@ impl Scenario {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::open_question::RunQuestions;
 
     fn parse(tables: &str) -> Result<Scenario, String> {
         let text = format!(
@@ -269,19 +233,6 @@ mod tests {
         assert_eq!(missed(tables, 3, 2), [""; 0]);
         assert_eq!(missed(tables, 3, 3), ["read_outage of topic a is 3.0 s, expected at most 2.0 s"]);
         assert_eq!(missed(tables, 5, 1), ["read_outage is 5.0 s, expected at most 4.0 s"]);
-    }
-
-    #[test]
-    fn outage_of_a_topic_gets_a_note_only_close_to_its_own_limit() {
-        let scenario = parse("cluster.defaults = 'kafka'\nexpect.topic.a.read_outage = '10s'").unwrap();
-        let has_note = |in_a_ms| {
-            let with = |ms| Outcomes { read_outage_ms: Some(ms), ..Outcomes::default() };
-            let scoped = vec![(Scope::Topic("a".into()), with(in_a_ms))];
-            let run = RunFacts { outcomes: with(9_500), scoped, ..RunFacts::default() };
-            let caveats = scenario.caveats(&run, &RunQuestions::default());
-            caveats.iter().any(|caveat| caveat.sentence.contains("read_outage of topic a is close to its limit"))
-        };
-        assert_eq!([5_000, 9_000].map(has_note), [false, true]);
     }
 
     #[test]

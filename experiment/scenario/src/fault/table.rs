@@ -22,7 +22,7 @@
 //!
 //! Three things for users are opt-in, and affect no invariant: the faults that a sweep adds to their own scenario
 //! (`sim/src/search/swarm/given.rs`), the wording that explains a loss (`sim/analysis/src/findings.rs`), and the notes on where
-//! Kafka behaves otherwise (`experiment/scenario/src/differences/table.rs`).
+//! Kafka behaves otherwise (`experiment/knowledge/src/differences/table.rs`).
 
 use super::{
     ClockEffect, DiskEffect, FaultEffects, FaultSpec, NetworkEffect,

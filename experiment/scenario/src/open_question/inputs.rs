@@ -65,7 +65,7 @@ fn question_about_client(library: Library, name: &str, value: &str) -> Option<Op
 
 impl Scenario {
     /// Returns the open questions about the inputs, whether or not a run reaches them.
-    pub(super) fn input_questions(&self) -> Vec<OpenQuestion> {
+    pub fn input_questions(&self) -> Vec<OpenQuestion> {
         let mut questions = self.open_questions.clone();
         questions.extend(self.workloads.iter().filter_map(|workload| workload.question_about_old_brokers(self)));
         for workload in &self.workloads {

@@ -299,7 +299,7 @@ pub(super) fn question(name: &str, value: &str) -> Option<OpenQuestion> {
 }
 
 /// Returns the rows of the table of keys in `docs/differences.md`.
-pub(crate) fn rows() -> String {
+pub fn rows() -> String {
     let mut text = String::new();
     for UnmodelledKeys { when, outcomes, keys } in UNMODELLED {
         let values = keys.iter().map(|(name, harm, default)| match harm {
@@ -309,7 +309,7 @@ pub(crate) fn rows() -> String {
             Other => format!("`{name}` other than `{default}`"),
         });
         let values = Vec::from_iter(values).join("<br>");
-        let outcomes = crate::differences::list_outcomes(outcomes);
+        let outcomes = super::list_outcomes(outcomes);
         writeln!(text, "| {values} | {} | {outcomes} |", when.describe()).expect("writing to a string does not fail");
     }
     text

@@ -1,40 +1,7 @@
-//! Pure. What a run has reached, as far as an open question depends on it.
+//! Pure. What a run must reach for an open question to concern it.
 
-use super::OpenQuestion;
-use crate::{
-    AdminOperation, Scenario,
-    fault::{ClockEffect, DiskEffect, FaultKind, ProcessEffect, TargetKind},
-};
-use client::producer::{Acks, ProducerOptions};
-use collections::{SortedMap, SortedSet};
-use history::outcomes::{Outcomes, Scope};
-use metadata::config::broker_keys;
+use crate::{AdminOperation, Scenario};
 use serde::{Deserialize, Serialize};
-
-/// What has been seen of a run.
-#[derive(Clone, Debug, Default)]
-pub struct RunFacts {
-    /// What the clients experienced.
-    pub outcomes: Outcomes,
-    /// The same for each topic and group with expectations of its own.
-    pub scoped: Vec<(Scope, Outcomes)>,
-    /// The kinds of the faults that began.
-    pub faults: SortedSet<FaultKind>,
-    /// The situations that only the events of the run show. The others follow from the scenario and the faults.
-    pub observed: SortedSet<Situation>,
-    /// The topics in which no partition with followers has had its leader crash, as far as the run shows that.
-    pub topics_without_leader_crash: SortedSet<String>,
-    /// The longest time in all for which one partition had the situation [`Situation::WeakAcksBelowMinIsr`], in ms.
-    pub below_min_isr_ms: u64,
-    /// The index of each step whose fault has touched nothing, with the words after "because".
-    pub idle_steps: SortedMap<usize, &'static str>,
-    /// The open questions about what was still growing when the run ended.
-    pub trends: Vec<OpenQuestion>,
-    /// Whether the nodes were Apache Kafka, so that gregor's differences do not concern the run.
-    pub is_on_kafka: bool,
-    /// Whether the clients were a program with the real library, and not gregor's with its profile.
-    pub has_real_clients: bool,
-}
 
 /// A property of a run, by its effective settings or its events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -126,7 +93,7 @@ pub enum Situation {
 
 impl Situation {
     /// Returns the situation as a clause that can follow "if".
-    pub(crate) fn describe(self) -> &'static str {
+    pub fn describe(self) -> &'static str {
         match self {
             Self::Always => "it is set",
             Self::NodeFailure => "a node fails",
@@ -169,60 +136,6 @@ impl Situation {
             Self::RemoteAssignorChanges => "a group rebalances only to change its `group.remote.assignor`",
         }
     }
-
-    /// Returns whether a run of the scenario has reached the situation.
-    pub fn holds(self, scenario: &Scenario, run: &RunFacts) -> bool {
-        let cluster = &scenario.cluster;
-        let mut workloads = scenario.workloads.iter();
-        let mut node_faults = run.faults.iter().copied().filter(|kind| kind.target() != TargetKind::Client);
-        match self {
-            Self::Always => true,
-            Self::NodeFailure => node_faults.any(is_node_failure),
-            Self::CleanShutdown => node_faults.any(|kind| kind.effects().process == ProcessEffect::Restarted),
-            Self::DiskFailure => node_faults.any(|kind| kind.effects().disk.fails_operations()),
-            Self::ReplicaLosesRecords => node_faults
-                .any(|kind| matches!(kind.effects().disk, DiskEffect::UnflushedLost | DiskEffect::LogsReplaced)),
-            Self::ShiftedTimestamps => {
-                node_faults.any(|kind| kind.effects().clock != ClockEffect::None)
-                    || scenario.produce_workloads().any(|producer| !producer.timestamp_spread.0.is_zero())
-            }
-            Self::WeakAcks => producers(scenario).any(|producer| producer.acks != Acks::All),
-            Self::JavaProducer => workloads.any(|workload| workload.kind().produces() && workload.library().is_java()),
-            Self::Transactions => scenario.has_transactions(),
-            Self::OldTransactions => {
-                scenario.has_transactions() && cluster.longest(broker_keys::GREGOR_TRANSACTION_VERSION_INITIAL) < 2
-            }
-            Self::ShareGroup => scenario.has_share_groups(),
-            Self::Compaction => scenario.topics.iter().any(|topic| scenario.is_compacted(topic)),
-            Self::KeysAreRead => scenario.keyed_topics_in_order().next().is_some(),
-            Self::MissingTopic => scenario.may_auto_create_topic(),
-            Self::ZooKeeper => cluster.has_zookeeper(),
-            Self::UncleanElections => scenario.permits_unclean_election(),
-            Self::LeaderCrashWithWeakAcks
-            | Self::ReplicaOutOfSync
-            | Self::IsrLost
-            | Self::NoEligibleReplica
-            | Self::EligibleReplicaElected
-            | Self::SequenceGap
-            | Self::Leaderless
-            | Self::CoordinatorFailure
-            | Self::StalledRebalance
-            | Self::BusyMemberCrash
-            | Self::AtLeastOnceMemberCrash
-            | Self::RetryWithoutIdempotence
-            | Self::OversizedSend
-            | Self::TooFewReplicas
-            | Self::TransactionTimedOut
-            | Self::ClassicStaticMemberReturns
-            | Self::ConsumerStaticMemberReturns
-            | Self::StaticMemberResubscribes
-            | Self::StaticMemberSwapsAssignors
-            | Self::RemoteAssignorChanges
-            | Self::SilentBootstrapAddress
-            | Self::WeakAcksBelowMinIsr
-            | Self::ClientStartsDuringFault => run.observed.contains(&self),
-        }
-    }
 }
 
 impl Scenario {
@@ -250,18 +163,4 @@ impl Scenario {
                 _ => false,
             })
     }
-}
-
-fn is_node_failure(kind: FaultKind) -> bool {
-    let effects = kind.effects();
-    let is_cut_off = effects.network.blocks_links() && kind != FaultKind::ClientCut;
-    effects.process.is_crash()
-        || effects.process == ProcessEffect::Paused
-        || is_cut_off
-        || effects.disk.fails_operations()
-}
-
-pub(super) fn producers(scenario: &Scenario) -> impl Iterator<Item = ProducerOptions> {
-    let producing = scenario.workloads.iter().filter(|workload| workload.kind().produces());
-    producing.map(|workload| workload.options(scenario.cluster.defaults).producer())
 }

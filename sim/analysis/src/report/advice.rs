@@ -2,8 +2,8 @@
 
 use super::text::{escape_markdown, wrap};
 use history::outcomes::OutcomeName;
+use knowledge::advice::{ConfigChange, OutcomeShift, Trial, confirmed};
 use protocol::wording::{comma_list, plural};
-use scenario::advice::{ConfigChange, OutcomeShift, Trial, confirmed};
 use serde_json::{Value, json};
 
 /// A line of advice, and the lines that belong below it.

@@ -2,7 +2,8 @@
 
 use collections::SortedMap;
 use history::outcomes::{Outcomes, Scope};
-use scenario::{Variant, assertion::AssertionResult, open_question::RunQuestions};
+use knowledge::questions::RunQuestions;
+use scenario::{Variant, assertion::AssertionResult};
 use serde::{Deserialize, Serialize};
 use sim::{
     built_in,

@@ -5,12 +5,13 @@
 
 use super::phases::PlayedRun;
 use history::outcomes::OutcomeName::{Lost, Skipped, Torn};
+use knowledge::questions::{RunFacts, questions_about};
 use sim::{
     run::RunOutcome,
     scenario::{
         KafkaVersion, Scenario, Workload,
         fault::{FaultKind, TargetKind},
-        open_question::{OpenQuestion, RunFacts, Situation},
+        open_question::{OpenQuestion, Situation},
     },
 };
 
@@ -52,12 +53,12 @@ pub fn add(outcome: &mut RunOutcome, scenario: &Scenario, played: &PlayedRun, pa
         as_played.open_questions.push(question.about(&[Lost, Skipped, Torn]));
     }
 
-    outcome.questions = as_played.questions_about(&facts);
+    outcome.questions = questions_about(&as_played, &facts);
     outcome.caveats = outcome.questions.notes();
 }
 
 fn possible_situations(scenario: &Scenario, played: &PlayedRun, facts: &RunFacts) -> Vec<Situation> {
-    if !Situation::NodeFailure.holds(scenario, facts) {
+    if !facts.has_reached(Situation::NodeFailure, scenario) {
         return Vec::new();
     }
     let mut situations = vec![Situation::ReplicaOutOfSync, Situation::SequenceGap, Situation::CoordinatorFailure];
@@ -66,7 +67,7 @@ fn possible_situations(scenario: &Scenario, played: &PlayedRun, facts: &RunFacts
     }
 
     let has_failed_over = played.leader_changes > 0;
-    if has_failed_over && !played.timeline.killed.is_empty() && Situation::WeakAcks.holds(scenario, facts) {
+    if has_failed_over && !played.timeline.killed.is_empty() && facts.has_reached(Situation::WeakAcks, scenario) {
         situations.push(Situation::LeaderCrashWithWeakAcks);
     }
     // It takes one fault to shrink the ISR, and another to fail the leader.

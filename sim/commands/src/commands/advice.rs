@@ -8,12 +8,9 @@ use batch::{
     runner::CachingRunner,
 };
 use cli::output::CliError;
+use knowledge::advice::Trial;
 use runtime::task::block_on_real;
-use sim::{
-    run::RunOutcome,
-    scenario::{Scenario, advice::Trial},
-    search::token::SimJob,
-};
+use sim::{run::RunOutcome, scenario::Scenario, search::token::SimJob};
 use std::path::Path;
 
 /// Returns the trials of each case.

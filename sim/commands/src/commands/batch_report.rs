@@ -12,16 +12,13 @@ use analysis::{
 use batch::{self, driver::JobResult, folder, lagging_followers::LaggingRun, selection::SelectedScenario};
 use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
+use knowledge::advice::{ConfigChange, Trial};
 use serde_json::{Value, json};
 use sim::{
     built_in,
     external::ServiceSummary,
     run::describe_checks,
-    scenario::{
-        advice::{ConfigChange, Trial},
-        assertion::AssertionVerdict,
-        fault::FaultKind,
-    },
+    scenario::{assertion::AssertionVerdict, fault::FaultKind},
     search::token::{ReplayToken, SWARM},
 };
 use std::path::{Path, PathBuf};

@@ -17,13 +17,11 @@ use analysis::{
     state::format_failure_state,
 };
 use history::outcomes::{OutcomeName, Outcomes, Scope};
+use knowledge::questions::RunQuestions;
 use sim::{
     external::ServiceSummary,
     run::{FailureKind, RunFailure, RunOutcome},
-    scenario::{
-        assertion::{AssertionResult, AssertionVerdict},
-        open_question::RunQuestions,
-    },
+    scenario::assertion::{AssertionResult, AssertionVerdict},
 };
 
 /// The width to which a table may wrap its first column.

@@ -8,7 +8,7 @@ use crate::{
     verdict::CheckStatus::{self, Fail, Inconclusive},
 };
 use history::outcomes::Outcomes;
-use scenario::open_question::RunQuestions;
+use knowledge::questions::RunQuestions;
 use sim::run::RunOutcome;
 
 const SOUND: &str = "default.replication.factor=3\nmin.insync.replicas=2\n";

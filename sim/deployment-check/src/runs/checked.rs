@@ -9,12 +9,9 @@ use batch::{
 };
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
+use knowledge::advice::{DecidingSettings, Goal, candidates};
 use runtime::task::block_on_real;
-use scenario::{
-    Bounds, Scenario,
-    advice::{DecidingSettings, Goal, candidates},
-    open_question::OpenQuestion,
-};
+use scenario::{Bounds, Scenario, open_question::OpenQuestion};
 use sim::run::{FailureKind, Finding, RunOutcome};
 use std::{
     path::{Path, PathBuf},

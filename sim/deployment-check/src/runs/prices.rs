@@ -3,7 +3,7 @@
 use super::{CheckedFailure, Executor};
 use crate::standard::{FailureScope, Promise};
 use batch::{BatchError, advice::AdviceCase};
-use scenario::advice::{ConfigChange, Trial, confirmed, rank};
+use knowledge::advice::{ConfigChange, Trial, confirmed, rank};
 
 /// How many of the changes that help are run with every standard failure.
 const BEST_CHANGES_MAX: usize = 3;
@@ -92,7 +92,7 @@ fn reaches(change: &ConfigChange, row: &CheckedFailure, rows: &[CheckedFailure],
 mod tests {
     use super::*;
     use history::outcomes::OutcomeName::{self, Lost, WriteOutage};
-    use scenario::advice::OutcomeShift;
+    use knowledge::advice::OutcomeShift;
 
     /// Returns the trial of a change that sets these keys to 1, and takes an outcome to 0.
     fn cure(keys: &[&str], outcome: OutcomeName) -> Trial {

@@ -8,8 +8,9 @@
 
 use crate::key_value::{KeyValue, REPLICAS_KEY};
 use collections::SortedSet;
+use knowledge::advice::ConfigChange;
 use metadata::config::{broker_keys, keys};
-use scenario::{ClientSettings, PropertyMap, Scenario, ScenarioFile, TimeSpan, advice::ConfigChange, library_file};
+use scenario::{ClientSettings, PropertyMap, Scenario, ScenarioFile, TimeSpan, library_file};
 
 /// The ends of the names of times and sizes.
 const SCALES: [&str; 4] = [".ms", ".minutes", ".bytes", ".partitions"];

@@ -14,8 +14,8 @@ use batch::advice::AdviceCase;
 use client::Acks;
 use collections::{SortedMap, SortedSet};
 use history::outcomes::OutcomeName;
+use knowledge::advice::{ConfigChange, Trial, confirmed};
 use protocol::topic_name::OFFSETS_TOPIC;
-use scenario::advice::{ConfigChange, Trial, confirmed};
 use std::cmp::Reverse;
 
 /// What the rows of a [`Shortfall`] have in common.

@@ -2,7 +2,8 @@
 
 use batch::driver;
 use cli::output::{self, CliError, OutputFormat};
-use sim::{built_in, scenario::advice::advised_clients};
+use knowledge::advice::advised_clients;
+use sim::built_in;
 use std::process::ExitCode;
 
 /// The built-in scenarios whose cures a deployment check advises. Each is the last value of the `[matrix]`.

@@ -146,3 +146,50 @@ fn limit_of_producer_is_raised_only_if_its_records_exceed_it() {
         assert_eq!(producers_accept_their_records(&Scenario::parse(&text).unwrap()), suffices);
     }
 }
+
+fn with_library(library: &str, producer: &str, consumer: &str) -> Result<Scenario, String> {
+    let mut text = "title = 't'\nduration = '30s'\ntopic = [{ name = 'a' }]\n".to_owned();
+    for (kind, keys) in [("produce", producer), ("group", consumer)] {
+        text +=
+            &format!("[[workload]]\nkind = '{kind}'\ntopic = 'a'\nlibrary = '{library}'\nproperties = {{ {keys} }}\n");
+    }
+    Scenario::parse(&text).map_err(|error| error.message)
+}
+
+#[test]
+fn advice_leaves_out_timeout_that_the_library_refuses() {
+    let mut outcomes = Outcomes::default();
+    outcomes.set(OutcomeName::WriteOutage, Some(30_000));
+    let goals = [(OutcomeName::WriteOutage, Bounds::exactly(0))];
+    for (library, expected) in [
+        ("kafka-python", "producer.request_timeout_ms=5000 consumer.request_timeout_ms=5000"),
+        ("kafka-python 2", "producer.request_timeout_ms=5000"),
+    ] {
+        let deciding = DecidingSettings::new();
+        let changes = candidates(&with_library(library, "", "").unwrap(), &goals, &outcomes, &deciding);
+        let tried = Vec::from_iter(changes.iter().map(ToString::to_string));
+        assert!(tried.iter().any(|change| change == expected), "{library}: {tried:?}");
+    }
+}
+
+#[test]
+fn advice_has_the_keys_and_values_of_the_library() {
+    for (library, requirement, expected) in [
+        ("librdkafka", "producer.request.timeout.ms<=5000", "producer.socket.timeout.ms=5000"),
+        ("librdkafka", "consumer.commit.on.delivery=false", "consumer.enable.auto.offset.store=false"),
+        ("librdkafka", "consumer.max.poll.records<=10", ""),
+        ("sarama", "consumer.request.timeout.ms<=5000", "consumer.Net.ReadTimeout=5s"),
+        ("sarama", "producer.retries>=2147483647", "producer.Producer.Retry.Max=1200"),
+        ("kafkajs", "consumer.max.poll.interval.ms>=300000", "consumer.sessionTimeout=300000"),
+        ("kafkajs", "producer.waits=true", "producer.waits=true"),
+        ("java", "producer.waits=true", ""),
+        ("kafka-go", "producer.acks=all", "producer.RequiredAcks=RequireAll"),
+        ("kafka-go", "producer.retries>=2147483647", "producer.MaxAttempts=120"),
+    ] {
+        let before = with_library(library, "", "").unwrap();
+        let change = ConfigChange::meeting(&before, &[requirement]);
+        assert_eq!(change.to_string(), expected);
+        let after = change.applied_to(&before).unwrap_or(before);
+        assert_eq!(ConfigChange::meeting(&after, &[requirement]), ConfigChange::default(), "{expected}");
+    }
+}

@@ -5,15 +5,15 @@ use super::{
     Difference,
     Treatment::{Doubtful, Harsher, Keeps, Kinder, Sets, Varies},
 };
-use crate::{
-    KafkaVersion,
-    fault::FaultKind,
-    open_question::{AVAILABILITY, SPEED, Situation},
-};
 use history::outcomes::OutcomeName::{
     self, AbortedReads, DeadLettered, Duplicated, EndToEndLatency, Expired, Failed, GivenUp, Imbalance, Lag, Lost,
     Moved, Offline, ReadOutage, RebalanceTime, Rebalances, Redelivered, Reprocessed, Skipped, Torn, Unowned, Unread,
     WriteOutage,
+};
+use scenario::{
+    KafkaVersion,
+    fault::FaultKind,
+    open_question::{AVAILABILITY, SPEED, Situation},
 };
 
 const LOSS: &[OutcomeName] = &[Lost, Skipped, Torn];
@@ -49,7 +49,7 @@ pub(super) const ALL: &[Difference] = &[
         subject: "a node whose process has died",
         gregor: "replaces it as soon as its port refuses connections",
         kafka: "waits for the broker's session timeout, or the controllers' fetch timeout",
-        treatment: Sets(&[("gregor.fast.failover.enable", "false")]),
+        treatment: Sets(&["gregor.fast.failover.enable"]),
     },
     // `KRaftConfigs`, `QuorumConfig`.
     Difference {
@@ -57,9 +57,9 @@ pub(super) const ALL: &[Difference] = &[
         gregor: "has shorter timeouts",
         kafka: "fences a broker after 9 s",
         treatment: Sets(&[
-            ("broker.heartbeat.interval.ms", "2000"),
-            ("broker.session.timeout.ms", "9000"),
-            ("controller.quorum.election.timeout.ms", "1000"),
+            "broker.heartbeat.interval.ms",
+            "broker.session.timeout.ms",
+            "controller.quorum.election.timeout.ms",
         ]),
     },
     // `PartitionChangeBuilder.electAnyLeader`.
@@ -67,28 +67,28 @@ pub(super) const ALL: &[Difference] = &[
         subject: "an unclean election",
         gregor: "compares the logs, elects the most complete replica, and waits for a missing disk",
         kafka: "elects the last known leader, or the first replica that is available, even with an empty log",
-        treatment: Sets(&[("gregor.unclean.recovery.enable", "false")]),
+        treatment: Sets(&["gregor.unclean.recovery.enable"]),
     },
     // KAFKA-8733. No run lasts a year.
     Difference {
         subject: "a disk that hangs",
         gregor: "fails the log directory after 30 s, so that other replicas take over",
         kafka: "waits for ever, and the broker stays the leader",
-        treatment: Sets(&[("gregor.log.dir.io.timeout.ms", "31536000000")]),
+        treatment: Sets(&["gregor.log.dir.io.timeout.ms"]),
     },
     // `LogManager.flushDirtyLogs`, `UnifiedLog.roll`.
     Difference {
         subject: "the records of an active segment",
         gregor: "flushes them in the background, about once a minute",
         kafka: "leaves them to the operating system until the segment rolls",
-        treatment: Sets(&[("gregor.log.background.flush.interval.ms", "0")]),
+        treatment: Sets(&["gregor.log.background.flush.interval.ms"]),
     },
     // `Partition.maybeIncrementLeaderHW`.
     Difference {
         subject: "a record whose in-sync replicas are all on one machine",
         gregor: "commits it when each of them has synced it",
         kafka: "commits it without a sync",
-        treatment: Sets(&[("gregor.single.machine.sync.enable", "false")]),
+        treatment: Sets(&["gregor.single.machine.sync.enable"]),
     },
     // `KafkaConfig` has only `broker.rack`.
     Difference {
@@ -102,7 +102,7 @@ pub(super) const ALL: &[Difference] = &[
         subject: "several requests on one connection",
         gregor: "appends the next batch while an earlier one waits for its replicas",
         kafka: "handles one request at a time",
-        treatment: Sets(&[("queued.max.requests", "1")]),
+        treatment: Sets(&["queued.max.requests"]),
     },
     // KIP-936 proposes a quota.
     Difference {
@@ -151,7 +151,7 @@ pub(super) const ALL: &[Difference] = &[
         subject: "a request before the login",
         gregor: "accepts a smaller one",
         kafka: "accepts 512 KiB",
-        treatment: Sets(&[("sasl.server.max.receive.size", "524288")]),
+        treatment: Sets(&["sasl.server.max.receive.size"]),
     },
     // `KafkaRequestHandler` appends on its own thread.
     Difference {
@@ -793,7 +793,7 @@ pub(super) const ALL: &[Difference] = &[
         subject: "tests of upgrades",
         gregor: "can behave like an older build",
         kafka: "needs the older build",
-        treatment: Keeps(crate::VERSION_LIMIT),
+        treatment: Keeps(scenario::VERSION_LIMIT),
     },
     Difference {
         subject: "metrics",

@@ -1,17 +1,18 @@
 //! Pure. The behaviours in which gregor differs from Apache Kafka, and what `defaults = "kafka"` does about each. The
-//! table is the source of that mode's properties, of open questions and notes beside a result, and of
+//! table is the source of open questions and notes beside a result, and of
 //! `docs/differences.md`.
 
 mod table;
 
-use crate::{
-    Defaults, KafkaVersion, MissedExpectation, Scenario, Workload,
-    fault::FaultKind,
-    open_question::{AVAILABILITY, Caveat, OpenQuestion, RunFacts, RunQuestions, Situation, server_keys},
-};
+use crate::questions::{Caveat, RunFacts, RunQuestions, could_miss, limited_values, was_spared};
 use Treatment::{Doubtful, Harsher, Keeps, Kinder, Sets, Varies};
 use client::producer::Acks;
 use history::outcomes::OutcomeName::{self, Lost};
+use scenario::{
+    Defaults, KAFKA_PROPERTIES, KafkaVersion, MissedExpectation, Scenario, Workload,
+    fault::FaultKind,
+    open_question::{OpenQuestion, Situation, list_outcomes, server_keys},
+};
 use table::ALL;
 
 /// A behaviour in which gregor differs from Kafka.
@@ -27,8 +28,8 @@ struct Difference {
 
 /// What [`Defaults::Kafka`] does about a difference.
 enum Treatment {
-    /// It sets these server properties, with which gregor behaves as Kafka does.
-    Sets(&'static [(&'static str, &'static str)]),
+    /// It sets these server properties to the values of [`KAFKA_PROPERTIES`], with which gregor behaves as Kafka does.
+    Sets(&'static [&'static str]),
     /// Nothing: with the default of this server property, a run is as on Kafka.
     Keeps(&'static str),
     /// gregor's behaviour remains, and is the better one. A run that meets all conditions has an open question.
@@ -99,10 +100,10 @@ impl Condition {
             }
             Self::Outcome(name) => run.outcomes.get(*name) > Some(0),
             Self::NoLossWithWeakAcks { after_crash } => {
-                scenario.exposed_producers(run, *after_crash).any(|load| scenario.was_spared(Lost, load, run))
+                exposed_producers(scenario, run, *after_crash).any(|load| was_spared(scenario, Lost, load, run))
             }
             Self::Before(version) => scenario.cluster.kafka_version() < *version,
-            Self::In(situation) => situation.holds(scenario, run),
+            Self::In(situation) => run.has_reached(*situation, scenario),
         }
     }
 
@@ -130,12 +131,6 @@ impl Difference {
     }
 }
 
-/// Returns the server properties of [`Defaults::Kafka`].
-pub(crate) fn kafka_properties() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let of_row = |row: &Difference| if let Sets(properties) = row.treatment { properties } else { &[] };
-    ALL.iter().flat_map(of_row).copied()
-}
-
 /// Returns whether an open question is that of a row of the table.
 pub(crate) fn has_raised(question: &OpenQuestion) -> bool {
     ALL.iter().any(|row| matches!(row.treatment, Kinder { id, .. } if id == question.id))
@@ -146,94 +141,85 @@ pub fn replaces_missed_limits(question: &OpenQuestion) -> bool {
     ALL.iter().any(|row| matches!(row.treatment, Doubtful { id, .. } if id == question.id))
 }
 
-impl Scenario {
-    fn meets(&self, conditions: &[Condition], run: &RunFacts) -> bool {
-        let imitates_kafka = self.cluster.defaults == Defaults::Kafka && !run.is_on_kafka;
-        imitates_kafka && conditions.iter().all(|condition| condition.holds(self, run))
-    }
+fn meets(scenario: &Scenario, conditions: &[Condition], run: &RunFacts) -> bool {
+    let imitates_kafka = scenario.cluster.defaults == Defaults::Kafka && !run.is_on_kafka;
+    imitates_kafka && conditions.iter().all(|condition| condition.holds(scenario, run))
+}
 
-    /// Returns the workloads that produce without `acks=all`; with `after_crash`, to a topic in which a leader may have
-    /// crashed.
-    fn exposed_producers<'a>(&'a self, run: &'a RunFacts, after_crash: bool) -> impl Iterator<Item = &'a Workload> {
-        let is_exposed = move |load: &Workload| !after_crash || !run.topics_without_leader_crash.contains(load.topic());
-        let producers = self.workloads.iter().filter(move |load| load.kind().produces() && is_exposed(load));
-        producers.filter(|load| load.options(self.cluster.defaults).producer().acks != Acks::All)
-    }
+/// Returns the workloads that produce without `acks=all`; with `after_crash`, to a topic in which a leader may have
+/// crashed.
+fn exposed_producers<'a>(
+    scenario: &'a Scenario,
+    run: &'a RunFacts,
+    after_crash: bool,
+) -> impl Iterator<Item = &'a Workload> {
+    let is_exposed = move |load: &Workload| !after_crash || !run.topics_without_leader_crash.contains(load.topic());
+    let producers = scenario.workloads.iter().filter(move |load| load.kind().produces() && is_exposed(load));
+    producers.filter(|load| load.options(scenario.cluster.defaults).producer().acks != Acks::All)
+}
 
-    /// Adds an open question for each behaviour in which gregor has been kinder to this run than Kafka would be.
-    pub(crate) fn add_differences(&self, run: &RunFacts, questions: &mut RunQuestions) {
-        for row in ALL {
-            let Kinder { id, when, outcomes, bound_ms, remedy } = row.treatment else { continue };
-            if !self.meets(when, run) {
-                continue;
-            }
-            let question = OpenQuestion::new(id, row.explain(), remedy).about(outcomes);
-            let weak_acks = when.iter().find(|condition| matches!(condition, Condition::NoLossWithWeakAcks { .. }));
-            let could_miss = if let Some(Condition::NoLossWithWeakAcks { after_crash }) = weak_acks {
-                let mut topics = self.exposed_producers(run, *after_crash).flat_map(Workload::topics);
-                topics.any(|topic| !self.limited_values(Lost, topic, None, run).is_empty())
-            } else {
-                self.could_miss(outcomes, bound_ms, &run.outcomes)
-            };
-            questions.add(question, could_miss, &self.accept);
+/// Adds an open question for each behaviour in which gregor has been kinder to this run than Kafka would be.
+pub(crate) fn add_differences(scenario: &Scenario, run: &RunFacts, questions: &mut RunQuestions) {
+    for row in ALL {
+        let Kinder { id, when, outcomes, bound_ms, remedy } = row.treatment else { continue };
+        if !meets(scenario, when, run) {
+            continue;
         }
-    }
-
-    /// Adds an open question if Kafka might meet all the limits that a run has `missed`, and returns whether it has.
-    pub fn doubt_missed_limits(
-        &self,
-        run: &RunFacts,
-        missed: &[MissedExpectation],
-        questions: &mut RunQuestions,
-    ) -> bool {
-        for row in ALL {
-            let Doubtful { id, when, outcomes } = row.treatment else { continue };
-            let is_doubtful = |miss: &MissedExpectation| {
-                let Some((actual, max)) = miss.actual.zip(miss.expected.max) else { return false };
-                // Another fault may have delayed the readers, so the ISR must account for the excess.
-                let is_explained = if miss.name.is_time() {
-                    actual.saturating_sub(run.below_min_isr_ms) <= max
-                } else {
-                    run.outcomes.get(OutcomeName::ReadOutage) <= Some(2 * run.below_min_isr_ms)
-                };
-                outcomes.contains(&miss.name) && actual > max && is_explained
-            };
-            if missed.is_empty() || !missed.iter().all(is_doubtful) || !self.meets(when, run) {
-                continue;
-            }
-            let misses = Vec::from_iter(missed.iter().map(ToString::to_string)).join("; ");
-            let cause = format!("{misses}, but {}", row.explain());
-            questions.add(
-                OpenQuestion::new(id, cause, "measure it on a real cluster").about(outcomes),
-                true,
-                &self.accept,
-            );
-            return true;
-        }
-        false
-    }
-
-    /// Returns a caveat for each difference that concerns a run, but raises no question.
-    pub(crate) fn difference_notes(&self, run: &RunFacts) -> Vec<Caveat> {
-        let concerns = |row: &&Difference| match row.treatment {
-            Harsher(when) => self.meets(when, run),
-            Varies { when, outcomes } => self.meets(when, run) && self.could_miss(outcomes, None, &run.outcomes),
-            Sets(_) | Keeps(_) | Kinder { .. } | Doubtful { .. } => false,
+        let question = OpenQuestion::new(id, row.explain(), remedy).about(outcomes);
+        let weak_acks = when.iter().find(|condition| matches!(condition, Condition::NoLossWithWeakAcks { .. }));
+        let could_miss = if let Some(Condition::NoLossWithWeakAcks { after_crash }) = weak_acks {
+            let mut topics = exposed_producers(scenario, run, *after_crash).flat_map(Workload::topics);
+            topics.any(|topic| !limited_values(scenario, Lost, topic, None, run).is_empty())
+        } else {
+            could_miss(scenario, outcomes, bound_ms, &run.outcomes)
         };
-        let caveat = |row: &Difference| Caveat { sentence: format!("Note: {}.", row.explain()), is_about_model: true };
-        ALL.iter().filter(concerns).map(caveat).collect()
+        questions.add(question, could_miss, &scenario.accept);
     }
 }
 
-/// Names outcomes for the page.
-pub(crate) fn list_outcomes(outcomes: &[OutcomeName]) -> String {
-    if outcomes == OutcomeName::ALL {
-        "all outcomes".into()
-    } else if outcomes == AVAILABILITY {
-        "availability".into()
-    } else {
-        format!("`{}`", Vec::from_iter(outcomes.iter().map(|name| name.key())).join("`, `"))
+/// Adds an open question if Kafka might meet all the limits that a run has `missed`, and returns whether it has.
+pub fn doubt_missed_limits(
+    scenario: &Scenario,
+    run: &RunFacts,
+    missed: &[MissedExpectation],
+    questions: &mut RunQuestions,
+) -> bool {
+    for row in ALL {
+        let Doubtful { id, when, outcomes } = row.treatment else { continue };
+        let is_doubtful = |miss: &MissedExpectation| {
+            let Some((actual, max)) = miss.actual.zip(miss.expected.max) else { return false };
+            // Another fault may have delayed the readers, so the ISR must account for the excess.
+            let is_explained = if miss.name.is_time() {
+                actual.saturating_sub(run.below_min_isr_ms) <= max
+            } else {
+                run.outcomes.get(OutcomeName::ReadOutage) <= Some(2 * run.below_min_isr_ms)
+            };
+            outcomes.contains(&miss.name) && actual > max && is_explained
+        };
+        if missed.is_empty() || !missed.iter().all(is_doubtful) || !meets(scenario, when, run) {
+            continue;
+        }
+        let misses = Vec::from_iter(missed.iter().map(ToString::to_string)).join("; ");
+        let cause = format!("{misses}, but {}", row.explain());
+        questions.add(
+            OpenQuestion::new(id, cause, "measure it on a real cluster").about(outcomes),
+            true,
+            &scenario.accept,
+        );
+        return true;
     }
+    false
+}
+
+/// Returns a caveat for each difference that concerns a run, but raises no question.
+pub(crate) fn difference_notes(scenario: &Scenario, run: &RunFacts) -> Vec<Caveat> {
+    let concerns = |row: &&Difference| match row.treatment {
+        Harsher(when) => meets(scenario, when, run),
+        Varies { when, outcomes } => meets(scenario, when, run) && could_miss(scenario, outcomes, None, &run.outcomes),
+        Sets(_) | Keeps(_) | Kinder { .. } | Doubtful { .. } => false,
+    };
+    let caveat = |row: &Difference| Caveat { sentence: format!("Note: {}.", row.explain()), is_about_model: true };
+    ALL.iter().filter(concerns).map(caveat).collect()
 }
 
 impl Treatment {
@@ -243,8 +229,9 @@ impl Treatment {
             _ => format!(", if {}", Vec::from_iter(when.iter().map(Condition::describe)).join(", and ")),
         };
         match self {
-            Sets(all) => {
-                format!("Sets {}.", Vec::from_iter(all.iter().map(|(key, to)| format!("`{key}={to}`"))).join(", "))
+            Sets(keys) => {
+                let properties = KAFKA_PROPERTIES.iter().filter(|(key, _)| keys.contains(key));
+                format!("Sets {}.", Vec::from_iter(properties.map(|(key, to)| format!("`{key}={to}`"))).join(", "))
             }
             Keeps(key) => format!("Keeps the default of `{key}`, with which a run does not differ."),
             Kinder { id, when, outcomes, .. } => {
@@ -285,10 +272,11 @@ mod tests {
 
     #[test]
     fn table_has_every_key_of_gregor_and_every_default_that_differs() {
-        let set = Vec::from_iter(kafka_properties());
+        let of_rows = ALL.iter().flat_map(|row| if let Sets(keys) = row.treatment { keys } else { &[] });
+        assert!(of_rows.eq(KAFKA_PROPERTIES.iter().map(|(key, _)| key)));
         for key in keys::all(ConfigScope::Broker) {
             let is_kept = ALL.iter().any(|row| matches!(row.treatment, Keeps(name) if name == key.name));
-            let value = set.iter().find(|(name, _)| *name == key.name).map(|(_, value)| *value);
+            let value = KAFKA_PROPERTIES.iter().find(|(name, _)| *name == key.name).map(|(_, value)| *value);
             assert!(!key.name.starts_with("gregor.") || is_kept || value.is_some(), "add {} to the table", key.name);
             assert!(key.kafka_default().is_none() || key.kafka_default() == value, "{} is {value:?}", key.name);
         }

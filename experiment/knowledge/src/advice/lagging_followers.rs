@@ -3,7 +3,7 @@
 //! A simulated follower has a record about a millisecond after its leader, so a crash hardly ever finds it behind. Under
 //! load, a real one often is. The added step delays the followers' fetches in the last moment before the crash.
 
-use crate::{NodeSelector, Scenario, TimeSpan, TimelineStep, fault::FaultKind};
+use scenario::{NodeSelector, Scenario, TimeSpan, TimelineStep, fault::FaultKind};
 use serde::{Deserialize, Serialize};
 
 /// The id of the open question of a run in which such a crash has lost nothing.

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{FileContext, fault::FaultKind, load};
+use scenario::{FileContext, fault::FaultKind, load, open_question::Situation};
 
 const LIMIT: &str = "expect.write_outage = '15s'";
 const ORDINARY_SERVER: &str = "num.io.threads=16\nnum.replica.fetchers=4\nsocket.send.buffer.bytes=-1\nport=9092\n\
@@ -13,7 +13,7 @@ fn load_with(lines: &str, server: &str) -> Result<Scenario, String> {
          workload = [{{ kind = 'produce', topic = 'a' }}, {{ kind = 'group', topic = 'a' }}]"
     );
     let context = FileContext { read: &|_| Ok(server.to_owned()), ..FileContext::default() };
-    load(&text, &context).and_then(crate::ScenarioFile::into_single).map_err(|error| error.message)
+    load(&text, &context).and_then(scenario::ScenarioFile::into_single).map_err(|error| error.message)
 }
 
 fn run_with(fault: FaultKind, observed: &[Situation]) -> RunFacts {
@@ -26,7 +26,7 @@ fn run_with(fault: FaultKind, observed: &[Situation]) -> RunFacts {
 fn open(lines: &str, server: &str, run: &RunFacts) -> String {
     let scenario = load_with(lines, server).unwrap();
     assert_eq!(Scenario::parse(&scenario.to_toml()).unwrap(), scenario);
-    Vec::from_iter(scenario.questions_about(run).open.into_iter().map(|question| question.id)).join(" ")
+    Vec::from_iter(questions_about(&scenario, run).open.into_iter().map(|question| question.id)).join(" ")
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn is_loss_open(lines: &str, [in_a, in_b]: [&str; 2], lost_in_a: u64, is_on_kafk
         let outcomes = lost(if scope.name() == "a" { lost_in_a } else { 0 });
         run.scoped.push((scope, outcomes));
     }
-    scenario.questions_about(&run).open.iter().any(|question| question.id == "unreplicated-records")
+    questions_about(&scenario, &run).open.iter().any(|question| question.id == "unreplicated-records")
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn leader_crash_with_weak_acks_is_open_only_for_topic_of_that_leader() {
         let mut run = run_with(FaultKind::Kill, &[Situation::LeaderCrashWithWeakAcks]);
         run.outcomes.lost = Some(0);
         run.topics_without_leader_crash.insert(without_crash.to_owned());
-        let questions = Scenario::parse(text).unwrap().questions_about(&run);
+        let questions = questions_about(&Scenario::parse(text).unwrap(), &run);
         questions.open.iter().any(|question| question.id == "unreplicated-records")
     };
     assert_eq!(["a", "b"].map(is_open), [true, false]);
@@ -186,7 +186,7 @@ fn lost_zookeeper_session_with_weak_acks_is_open_without_a_crash() {
     let mut run = run_with(FaultKind::Isolate, &[]);
     run.outcomes.lost = Some(0);
     run.topics_without_leader_crash.insert("a".to_owned());
-    let questions = Scenario::parse(text).unwrap().questions_about(&run);
+    let questions = questions_about(&Scenario::parse(text).unwrap(), &run);
     assert!(questions.open.iter().any(|question| question.id == "zookeeper-session"));
 }
 
@@ -201,7 +201,7 @@ fn idle_fault_is_open_unless_optional() {
 fn outage_close_to_its_limit_gets_note() {
     let caveats = |limit| {
         let scenario = load_with(&format!("expect.write_outage = '{limit}s'"), "").unwrap();
-        scenario.caveats(&run_with(FaultKind::Kill, &[]), &RunQuestions::default()).len()
+        caveats(&scenario, &run_with(FaultKind::Kill, &[]), &RunQuestions::default()).len()
     };
     assert_eq!([9, 11, 13].map(caveats), [0, 1, 0]);
 }
@@ -242,7 +242,7 @@ fn client_file_is_open_for_its_library_its_plugins_and_a_single_address() {
         );
         let context = FileContext { read: &|_| Ok(file.to_owned()), ..FileContext::default() };
         let scenario = load(&text, &context).unwrap().into_single().unwrap();
-        let questions = scenario.questions_about(&run_with(FaultKind::Kill, &[Situation::ClientStartsDuringFault]));
+        let questions = questions_about(&scenario, &run_with(FaultKind::Kill, &[Situation::ClientStartsDuringFault]));
         Vec::from_iter(questions.open.into_iter().map(|question| question.id)).join(" ")
     };
     let java = "library = 'java'";
@@ -290,7 +290,7 @@ fn group_is_open_for_new_partitions_codecs_and_early_commits() {
              [[workload]]\nkind = 'produce'\ntopic = 'a'\n{producer}\n\
              [[workload]]\nkind = 'group'\ntopic = 'a'\n{group}"
         );
-        let questions = Scenario::parse(&text).unwrap().questions_about(&run);
+        let questions = questions_about(&Scenario::parse(&text).unwrap(), &run);
         assert_eq!(
             Vec::from_iter(questions.open.into_iter().map(|question| question.id)).join(" "),
             expected,
@@ -345,10 +345,23 @@ fn client_is_open_only_with_brokers_that_lack_its_protocol() {
 fn note_about_split_batches_is_only_for_java() {
     let run = run_with(FaultKind::ClientKill, &[Situation::OversizedSend]);
     let has_note =
-        |scenario: &Scenario| scenario.difference_notes(&run).iter().any(|note| note.sentence.contains("splits"));
+        |scenario: &Scenario| difference_notes(scenario, &run).iter().any(|note| note.sentence.contains("splits"));
     let mut scenario = load_with("", "").unwrap();
     assert!(has_note(&scenario));
 
-    scenario.workloads[0].settings_mut().unwrap().library = Some(crate::Library::Librdkafka);
+    scenario.workloads[0].settings_mut().unwrap().library = Some(scenario::Library::Librdkafka);
     assert!(!has_note(&scenario));
+}
+
+#[test]
+fn outage_of_a_topic_gets_a_note_only_close_to_its_own_limit() {
+    let scenario = load_with("expect.topic.a.read_outage = '10s'", "").unwrap();
+    let has_note = |in_a_ms| {
+        let with = |ms| Outcomes { read_outage_ms: Some(ms), ..Outcomes::default() };
+        let scoped = vec![(history::outcomes::Scope::Topic("a".into()), with(in_a_ms))];
+        let run = RunFacts { outcomes: with(9_500), scoped, ..RunFacts::default() };
+        let caveats = caveats(&scenario, &run, &RunQuestions::default());
+        caveats.iter().any(|caveat| caveat.sentence.contains("read_outage of topic a is close to its limit"))
+    };
+    assert_eq!([5_000, 9_000].map(has_note), [false, true]);
 }

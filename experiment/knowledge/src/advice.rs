@@ -11,15 +11,15 @@ mod lagging_followers;
 #[cfg(test)]
 mod tests;
 
-pub use change::{ClientSetting, ConfigChange};
+pub use change::ConfigChange;
 pub use client_list::{AdvisedClient, advised_clients};
 pub use lagging_followers::{LeaderCrash, UNREPLICATED_RECORDS};
 
-use crate::{Bounds, Scenario, version::ZOOKEEPER_SESSION};
 use collections::SortedMap;
 use history::outcomes::{OutcomeName, Outcomes};
 use libraries::profile::Behaviour;
 use metadata::config::broker_keys;
+use scenario::{Bounds, Scenario, ZOOKEEPER_SESSION};
 use serde::Serialize;
 use std::{cmp::Reverse, fmt};
 

@@ -4,8 +4,8 @@
 //! client with each entry of this list.
 
 use super::{ConfigChange, DecidingSettings, candidates_for, change_for};
-use crate::{Library, Scenario};
 use collections::SortedSet;
+use scenario::{Library, Scenario};
 
 /// The kinds of workload to which advice gives other settings, each with its further keys.
 const WORKLOADS: [(&str, &str); 8] = [

@@ -5,11 +5,11 @@
 //! cure names the first one that has it.
 
 use super::{Candidate, ConfigChange, DecidingSettings};
-use crate::{ClientOptions, KafkaVersion, Library, Scenario, Workload};
 use history::outcomes::OutcomeName::{
     self, EndToEndLatency, Imbalance, Lag, Moved, ReadOutage, RebalanceTime, Rebalances, Reprocessed, Unowned, Unread,
 };
 use libraries::settings::NamedAssignor;
+use scenario::{ClientOptions, KafkaVersion, Library, Scenario, Workload};
 use std::ops::Range;
 
 /// The placeholder stands for an id of each member's own, such as the name of a pod in a StatefulSet.
@@ -306,8 +306,9 @@ fn needed_releases(scenario: &Scenario, firsts: &[(Library, &str)]) -> Vec<Strin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Bounds, advice::candidates};
+    use crate::advice::candidates;
     use history::outcomes::Outcomes;
+    use scenario::Bounds;
 
     const COOPERATIVE_CLASS: &str = "org.apache.kafka.clients.consumer.CooperativeStickyAssignor";
 

@@ -2,8 +2,9 @@
 
 #![allow(clippy::disallowed_methods, reason = "this test uses real files")]
 
-use gregor_scenario::{FileContext, Variant, differences, load, schema};
+use gregor_knowledge::differences;
 use history::outcomes::OutcomeName;
+use scenario::{FileContext, Variant, load, schema};
 use std::{
     env, fs,
     path::{Path, PathBuf},
