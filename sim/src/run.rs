@@ -6,7 +6,7 @@
 use crate::{
     clock,
     event::{Budget, ClusterEvent},
-    invariants::RunEnd,
+    invariants::{RunEnd, Tier},
     recording::{
         RecordedEvent, Recorder, RecordingOptions,
         capture::CaptureOptions,
@@ -106,6 +106,14 @@ pub struct RunOptions {
     pub on_violation: Option<fn(&RunFailure)>,
 }
 
+impl RunOptions {
+    /// Returns whether the run is one of the self-test. A scenario's marks may be in the checks themselves.
+    fn has_all_checks(&self, scenario: &Scenario) -> bool {
+        let tests_gregor = self.mutant.is_some() || self.only_invariant.is_some() || !scenario.marks.is_empty();
+        !self.unchecked && (scenario.all_checks || tests_gregor)
+    }
+}
+
 /// Runs a scenario with a seed, on a dedicated thread. With `compare_outages`, the verdict can take further runs.
 pub fn run(scenario: &Scenario, seed: u64, options: RunOptions) -> RunOutcome {
     run_with_causes(scenario, seed, options).0
@@ -134,8 +142,10 @@ fn run_once(scenario: &Scenario, seed: u64, options: RunOptions) -> (RunOutcome,
     let recorder = Recorder::new(HostNames::of(scenario), recording);
     recorder.lock().capture.options = options.capture;
     let canary = options.canary.as_deref().and_then(simulation::canaries::find);
+    let has_all_checks = options.has_all_checks(scenario);
     let sim_options = simulation::SimOptions {
         observe_network: options.record,
+        inspects_nodes: has_all_checks,
         mutant: options.mutant.clone(),
         keep_lines: options.keep.clone(),
         buggify: scenario.stress,
@@ -165,7 +175,7 @@ fn run_once(scenario: &Scenario, seed: u64, options: RunOptions) -> (RunOutcome,
         let failure = first_violation.before(runtime_failure(&failure, ended_at.saturating_since(began_at)));
         (RunOutcome { failure: Some(failure), ..RunOutcome::default() }, None)
     });
-    if scenario.generated.is_some() {
+    if scenario.is_seed_of_self_test() {
         outcome.states.extend(run.reached.keys().copied().map(ReachedState::coverage_point));
     }
     let mut recording = recorder.lock();
@@ -188,6 +198,7 @@ fn run_once(scenario: &Scenario, seed: u64, options: RunOptions) -> (RunOutcome,
         checkpoints: run.checkpoints.iter().map(|hash| format!("{hash:032x}")).collect(),
         events: run.events,
         has_mutant,
+        has_all_checks,
         virtual_seconds: in_seconds(ended_at.since_start()),
         setup_seconds: in_seconds(began_at.since_start()),
         reached: run.reached.into_iter().map(owned).chain(outcome.reached).collect(),
@@ -253,6 +264,11 @@ async fn play(
     cluster.external = options.external.clone().map(|harness| harness as _);
     let kept = first_violation.clone();
     cluster.shared().borrow_mut().on_violation = Some(Box::new(move |checker| kept.note(checker)));
+    if options.has_all_checks(&scenario) {
+        cluster.shared().borrow_mut().inspects_nodes = true;
+    } else {
+        cluster.shared().borrow_mut().checker.retain(&|invariant| invariant.tier == Tier::Guarantee);
+    }
     if options.unchecked {
         cluster.shared().borrow_mut().checker.disable_checks();
     }

@@ -14,5 +14,6 @@ const PLAIN_EVERY: u64 = 25;
 
 /// Returns the scenario that `gregor sim selftest sweep` runs for a seed.
 pub fn generate(seed: u64) -> scenario::Scenario {
-    if seed.is_multiple_of(PLAIN_EVERY) { plain::scenario(seed) } else { swarm::scenario(seed) }
+    let generated = if seed.is_multiple_of(PLAIN_EVERY) { plain::scenario(seed) } else { swarm::scenario(seed) };
+    scenario::Scenario { all_checks: true, ..generated }
 }

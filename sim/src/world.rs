@@ -166,7 +166,7 @@ impl SimCluster {
         world.link_key = simulation::draw("link-delays", 0, 0);
         world.shared.borrow_mut().live = conditions::LiveState::of(scenario, recorder.options.has_state);
         world.shared.borrow_mut().recorder = recorder;
-        world.shared.borrow_mut().states = scenario.generated.as_ref().map(|_| StateRecorder::new(scenario));
+        world.shared.borrow_mut().states = scenario.is_seed_of_self_test().then(|| StateRecorder::new(scenario));
         world.shared.borrow_mut().locations = (world.cluster.log_directories > 1).then(Default::default);
         let voters = world.cluster.initial_voters();
         for id in world.cluster.nodes() {

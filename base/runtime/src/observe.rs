@@ -21,8 +21,8 @@ pub use instrumentation::{Digest, Event, emit, is_observed};
 #[cfg(feature = "simulation")]
 pub(crate) use instrumentation::{fold, name_hash};
 
-/// Returns whether the caller runs in a simulation. It guards the events that only the simulator's checks need, and
-/// that would cost a real node too much. It must not change what the caller does otherwise.
+/// Returns whether the caller runs in a simulation. It guards the events that only the simulator needs, and that would cost a
+/// real node too much.
 #[inline]
 pub fn is_simulated() -> bool {
     #[cfg(feature = "simulation")]
@@ -31,12 +31,22 @@ pub fn is_simulated() -> bool {
     false
 }
 
+/// Returns whether the caller runs in a simulation that inspects its nodes, as the self-test does. It guards the work for
+/// [`show`], and must not change what the caller does otherwise.
+#[inline]
+pub fn is_inspected() -> bool {
+    #[cfg(feature = "simulation")]
+    return crate::simulation::is_inspected();
+    #[cfg(not(feature = "simulation"))]
+    false
+}
+
 /// Shows something to the subscribers of a simulation, so that they can inspect the node at this instant. Unlike [`emit`], it
-/// leaves the trace and its hash as they are. Outside a simulation the closure does not run.
+/// leaves the trace and its hash as they are. The closure runs only if the node [is inspected](is_inspected).
 #[inline]
 pub fn show<E: Event>(event: impl FnOnce() -> E) {
     #[cfg(feature = "simulation")]
-    if is_simulated() {
+    if is_inspected() {
         crate::simulation::show(&event());
     }
     #[cfg(not(feature = "simulation"))]

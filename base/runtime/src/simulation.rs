@@ -49,8 +49,8 @@ pub use nodes::{
 pub(crate) use random::program_draw;
 pub use random::{between, buggify, chance, count_fault, draw, end_buggify, fault_count, prf, watch_coverage};
 pub use run::{SimFailure, SimOptions, SimOutcome, run};
-pub(crate) use trace::show;
 pub use trace::subscribe;
+pub(crate) use trace::{is_inspected, show};
 
 /// The node that runs the scenario. It never crashes, its clock has no skew, and its incarnation is zero.
 pub const HARNESS: NodeId = NodeId(0);

@@ -1,8 +1,8 @@
-//! The events that report each request of a simulated node: its arrival, each poll of its handler, and its response.
+//! The events that report each request of an inspected node: its arrival, each poll of its handler, and its response.
 //!
 //! A simulation has one thread, so everything that a node does during a poll is the work of that request, and the
 //! response can depend only on what was true during one of the polls. The simulator's reference models use this to
-//! judge a response where it is decided, without any help from the handler. A real node reports nothing.
+//! judge a response where it is decided, without any help from the handler. Only the self-test inspects its nodes.
 
 use crate::authorizer::Principal;
 use crate::context::{ConnectionInfo, HandlerResult, QueuedWrite, ResponseAction, ResponseFuture};
@@ -72,7 +72,7 @@ impl Event for HandlerEvent {
         }
     }
 
-    /// The network's events cover the bytes.
+    /// These events are no part of the trace.
     fn digest(&self, _into: &mut Digest) {}
 }
 
@@ -80,7 +80,7 @@ impl Event for HandlerEvent {
 #[inline]
 pub(crate) fn report_arrival(connection: &ConnectionInfo, head: &RequestHead) -> Option<RequestId> {
     static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-    if !observe::is_simulated() || UNREPORTED.contains(&head.api_key) {
+    if !observe::is_inspected() || UNREPORTED.contains(&head.api_key) {
         return None;
     }
 
@@ -92,14 +92,14 @@ pub(crate) fn report_arrival(connection: &ConnectionInfo, head: &RequestHead) ->
     let id = RequestId(NEXT_ID.fetch_add(1, Ordering::Relaxed));
     let principal = connection.principal.clone();
     let request = IncomingRequest { id, head, plane: connection.plane, peer: connection.peer, principal };
-    observe::emit(|| HandlerEvent::Received(request));
+    observe::show(|| HandlerEvent::Received(request));
     Some(id)
 }
 
 /// Reports that the handler could not decode the request, if its arrival was reported.
 pub(crate) fn report_malformed(id: Option<RequestId>) {
     if id.is_some() {
-        observe::emit(|| HandlerEvent::Completed(None));
+        observe::show(|| HandlerEvent::Completed(None));
     }
 }
 
@@ -107,7 +107,7 @@ pub(crate) fn report_malformed(id: Option<RequestId>) {
 pub(crate) fn report_outcome(id: RequestId, outcome: HandlerResult) -> HandlerResult {
     let reporting = match outcome {
         HandlerResult::Done(response) => {
-            observe::emit(|| HandlerEvent::Completed(frame(&response)));
+            observe::show(|| HandlerEvent::Completed(frame(&response)));
             return HandlerResult::Done(response);
         }
         HandlerResult::Delayed(response) => HandlerResult::Delayed(report_polls(id, response)),
@@ -118,16 +118,16 @@ pub(crate) fn report_outcome(id: RequestId, outcome: HandlerResult) -> HandlerRe
             HandlerResult::Queued(QueuedWrite { work: report_work(id, work), has_response })
         }
     };
-    observe::emit(|| HandlerEvent::Suspended);
+    observe::show(|| HandlerEvent::Suspended);
     reporting
 }
 
 fn report_work(id: RequestId, mut work: BoxFuture<'static, HandlerResult>) -> BoxFuture<'static, HandlerResult> {
     Box::pin(poll_fn(move |context| {
-        observe::emit(|| HandlerEvent::Resumed(id));
+        observe::show(|| HandlerEvent::Resumed(id));
         let polled = work.as_mut().poll(context);
         if polled.is_pending() {
-            observe::emit(|| HandlerEvent::Suspended);
+            observe::show(|| HandlerEvent::Suspended);
         }
         polled.map(|next| report_outcome(id, next))
     }))
@@ -135,9 +135,9 @@ fn report_work(id: RequestId, mut work: BoxFuture<'static, HandlerResult>) -> Bo
 
 fn report_polls(id: RequestId, mut response: ResponseFuture) -> ResponseFuture {
     Box::pin(poll_fn(move |context| {
-        observe::emit(|| HandlerEvent::Resumed(id));
+        observe::show(|| HandlerEvent::Resumed(id));
         let polled = response.as_mut().poll(context);
-        observe::emit(|| match &polled {
+        observe::show(|| match &polled {
             Poll::Ready(response) => HandlerEvent::Completed(frame(response)),
             Poll::Pending => HandlerEvent::Suspended,
         });

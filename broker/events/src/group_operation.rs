@@ -2,11 +2,11 @@
 //!
 //! A response shows what a request has done only after a commit, and a timer has no response at all. These events give
 //! the simulator's model of a group the moment of each step. They say what has caused an operation, and the model works
-//! out what it must do. A real node reports none.
+//! out what it must do. They are only [shown](runtime::observe::show).
 
 use groups::decision::GroupDecision;
 use protocol::{coordinator::CoordinatorTime, ids::TopicPartition};
-use runtime::observe::{self, Digest, Event};
+use runtime::observe::{Digest, Event};
 
 /// The cause or the end of one operation on the groups of a partition of `__consumer_offsets`. An operation that has no
 /// other cause is the work of the request whose handler is being polled, if there is one.
@@ -33,15 +33,6 @@ pub enum GroupOperationEvent {
     },
 }
 
-impl GroupOperationEvent {
-    /// Emits the event that `event` builds, if the caller runs in a simulation.
-    pub fn report(event: impl FnOnce() -> Self) {
-        if observe::is_simulated() {
-            observe::emit(event);
-        }
-    }
-}
-
 impl Event for GroupOperationEvent {
     fn kind(&self) -> &'static str {
         match self {
@@ -52,6 +43,6 @@ impl Event for GroupOperationEvent {
         }
     }
 
-    /// The records, the decisions and the responses have events of their own.
+    /// These events are no part of the trace.
     fn digest(&self, _into: &mut Digest) {}
 }

@@ -162,7 +162,7 @@ impl CoordinatorShard for GroupShard {
     fn take_report(&mut self, context: &ShardContext<Self>, outcome: OperationOutcome) -> Option<CommitAction> {
         self.forget_deleted_groups();
         let decided = self.take_decisions();
-        GroupOperationEvent::report(|| GroupOperationEvent::Ended {
+        runtime::observe::show(|| GroupOperationEvent::Ended {
             partition: context.tp,
             clock: outcome.clock,
             is_appended: outcome.is_appended,
@@ -194,13 +194,13 @@ impl CoordinatorShard for GroupShard {
     }
 
     fn expire(&mut self, context: &ShardContext<Self>, clock: CoordinatorTime) -> ShardEffects<Self> {
-        GroupOperationEvent::report(|| GroupOperationEvent::TimersRun(context.tp));
+        runtime::observe::show(|| GroupOperationEvent::TimersRun(context.tp));
         GroupShard::expire(self, clock, &topics(context))
     }
 
     /// The heartbeats of all groups but classic ones are rejected meanwhile, so the sessions must not expire.
     fn on_timers_postponed(&mut self, context: &ShardContext<Self>, clock: CoordinatorTime) {
-        GroupOperationEvent::report(|| GroupOperationEvent::TimersPostponed(context.tp));
+        runtime::observe::show(|| GroupOperationEvent::TimersPostponed(context.tp));
         self.restart_consumer_sessions(clock.now);
     }
 }

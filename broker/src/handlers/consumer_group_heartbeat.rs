@@ -82,7 +82,7 @@ fn execute(
     let pending = shard.execute_write(|groups, clock| {
         let (result, effects) = groups.consumer_heartbeat(&group, &heartbeat, &topics, member_uuid, clock);
         if let Err(HeartbeatError::UnresolvedRegexes { .. } | HeartbeatError::InvalidRegex { .. }) = result {
-            GroupOperationEvent::report(|| GroupOperationEvent::StoppedAtRegex(shard.context().tp));
+            runtime::observe::show(|| GroupOperationEvent::StoppedAtRegex(shard.context().tp));
         }
         (result, effects)
     });

@@ -129,6 +129,11 @@ pub struct Scenario {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<u16>")]
     pub limit_factor: Option<NonZeroU16>,
+    /// Checks all of gregor's invariants, as `gregor sim selftest` does, and not only Kafka's guarantees. The run stays the
+    /// same.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[schemars(extend("x-internal" = true))]
+    pub all_checks: bool,
     /// Makes the run harder. Nodes sometimes do what is legal but rare, such as answering a fetch without waiting, and
     /// one more node is killed after the cluster has recovered. A simulated operator forces an election for each
     /// partition that stays offline.
@@ -260,6 +265,11 @@ impl Scenario {
     /// Returns whether a run may skip any step, because the timeline is random and has not been pinned.
     pub fn may_skip_any_step(&self) -> bool {
         self.generated.is_some_and(|generated| !generated.pinned)
+    }
+
+    /// Returns whether the self-test's search has generated the scenario.
+    pub fn is_seed_of_self_test(&self) -> bool {
+        self.all_checks && self.generated.is_some()
     }
 
     /// Returns the topic with this name.

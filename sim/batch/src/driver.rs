@@ -99,6 +99,8 @@ pub fn variant_with(job: &SimJob, load: ScenarioLoader) -> Result<Variant, Strin
     if has_random_faults {
         variant.scenario = swarm::faults_over(&variant.scenario, job.seed);
     }
+    // A run directory stores the scenario, so its replay has the same checks.
+    variant.scenario.all_checks |= job.all_checks;
     Ok(variant)
 }
 
@@ -502,6 +504,9 @@ fn start(job: &SimJob, index: usize, options: ProcessOptions<'_>, scratch: &Repo
     command.arg("--report").arg(&report);
     if let Some(mutant) = &job.mutant {
         command.args(["--mutant", mutant]);
+    }
+    if job.all_checks {
+        command.arg("--all-checks");
     }
     if let Some(canary) = options.canary {
         command.args(["--canary", canary]);

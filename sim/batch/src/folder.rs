@@ -377,7 +377,7 @@ mod tests {
     use super::*;
 
     fn job(source: &str, mutant: Option<&str>) -> SimJob {
-        SimJob { source: source.into(), seed: 0x5b, mutant: mutant.map(str::to_owned) }
+        SimJob { mutant: mutant.map(str::to_owned), ..SimJob::new(source, 0x5b) }
     }
 
     #[test]

@@ -83,7 +83,7 @@ pub async fn run(
     }
     let file = path.join(folder::SCENARIO);
     folder::write_exactly(&file, without_secrets(&changed).to_toml().as_bytes()).await?;
-    let job = SimJob { source: file.to_string_lossy().into_owned(), seed: job.seed, mutant: None };
+    let job = SimJob::new(file.to_string_lossy().into_owned(), job.seed);
     let further = driver::rerun(&job, ProcessOptions { folder: Some(&path), ..ProcessOptions::default() }).await?;
 
     let lost = further.outcomes.lost.filter(|_| advice::is_complete(&further));

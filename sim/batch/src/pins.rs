@@ -27,7 +27,7 @@ pub fn find_stale(
         // A round runs the next seed of every uncaught pin, which keeps all cores busy.
         let mut round = Vec::new();
         for ((source, pin), seeds) in &mut uncaught {
-            let job = |seed| SimJob { source: source.clone(), seed, mutant: Some(pin.clone()) };
+            let job = |seed| SimJob::of_self_test(source.clone(), seed, Some(pin.clone()));
             round.extend(seeds.pop_first().map(job));
         }
         if round.is_empty() {

@@ -69,7 +69,7 @@ pub struct PinSearch {
 
 impl PinSearch {
     fn job(&self, seed: u64) -> SimJob {
-        SimJob { source: self.source.clone(), seed, mutant: Some(self.mutant.clone()) }
+        SimJob::of_self_test(self.source.clone(), seed, Some(self.mutant.clone()))
     }
 
     fn next_seed(&self, may_try_new_seeds: bool) -> Option<u64> {

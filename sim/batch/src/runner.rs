@@ -46,7 +46,7 @@ impl ScenarioRunner {
             let name = format!("{index:09}.toml");
             disk.write_atomically(&name, input.toml.as_bytes()).await?;
             let source = folder.path().join(name).to_string_lossy().into_owned();
-            jobs.push(SimJob { source, seed: input.seed, mutant: self.mutant.clone() });
+            jobs.push(SimJob { mutant: self.mutant.clone(), ..SimJob::new(source, input.seed) });
         }
 
         let plan = JobPlan::new(jobs.clone(), self.parallel);

@@ -156,7 +156,7 @@ impl Scoreboard {
         enabled.sort_by_key(|name| KeyedRng { seed }.draw(name, 0));
         enabled.truncate(self.at_once);
         let mutant = (!enabled.is_empty()).then(|| enabled.join(","));
-        Some(SimJob { source: SWARM.into(), seed, mutant })
+        Some(SimJob::of_self_test(SWARM, seed, mutant))
     }
 
     fn record(&mut self, job: &SimJob, outcome: &RunOutcome) {

@@ -55,7 +55,7 @@ pub fn test_mutant(
     parallel: usize,
     execute: PlanExecutor<'_>,
 ) -> Result<MutantTest, BatchError> {
-    let job = |seed| SimJob { source: SWARM.into(), seed, mutant: Some(mutant.name.to_string()) };
+    let job = |seed| SimJob::of_self_test(SWARM, seed, Some(mutant.name.to_string()));
     let seeds = exact_seeds.unwrap_or(mutant.seeds_max);
     // The other seeds count as misses without being run.
     let relevant = (1..=seeds).filter(move |seed| mutant.is_reachable_in(&sim::search::generate(*seed)));
@@ -96,7 +96,7 @@ fn pinning_jobs(mutant: &str) -> Result<Vec<SimJob>, BatchError> {
             if variant.scenario.pins.iter().any(|pin| pin == mutant) {
                 let number = variant.name.is_some().then_some(index + 1);
                 let source = ScenarioSource { name, variant: number, has_random_faults: false };
-                let job = |seed| SimJob { source: source.to_string(), seed, mutant: Some(mutant.into()) };
+                let job = |seed| SimJob::of_self_test(source.to_string(), seed, Some(mutant.into()));
                 jobs.extend(variant.scenario.seeds_or_default().into_iter().map(job));
             }
         }
@@ -110,7 +110,7 @@ fn pinning_jobs(mutant: &str) -> Result<Vec<SimJob>, BatchError> {
 /// # Errors
 /// A process cannot be started, or dies.
 pub async fn test_canary(canary: &Canary) -> Result<Option<String>, BatchError> {
-    let job = SimJob { source: SWARM.into(), seed: CANARY_SEED, mutant: None };
+    let job = SimJob::of_self_test(SWARM, CANARY_SEED, None);
     let leaking = ProcessOptions { canary: Some(canary.name), ..ProcessOptions::default() };
     let one = driver::rerun(&job, leaking).await?;
     let other = driver::rerun(&job, ProcessOptions { second: true, ..leaking }).await?;

@@ -1,4 +1,4 @@
-//! Pure. The invariants that are checked in every run. Each has one file and one entry in the list of its group.
+//! Pure. The invariants of simulated runs. Each has one file, one entry in the list of its group, and a [`Tier`].
 //!
 //! An invariant reads events and the [`Ledger`], never a broker's internal state. What no event shows, such as the
 //! files on a disk, reaches it as an [inspection](crate::event::Inspection).
@@ -57,6 +57,28 @@ pub use violation::{Subject, Violation};
 use checks::{Check, CheckSource};
 use violation::{Failure, Verdict};
 
+/// What an invariant demands, which decides the runs that check it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tier {
+    /// One of Kafka's guarantees, or that the cluster recovers after the faults. Every run checks it.
+    Guarantee,
+    /// That a part of gregor works as designed, or cleans up after itself. Only the self-test checks it.
+    Model,
+    /// That work is done in time, or that an error has a cause. Only the self-test checks it.
+    Promptness,
+}
+
+impl Tier {
+    /// Returns the word by which lists name the tier.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Guarantee => "guarantee",
+            Self::Model => "model",
+            Self::Promptness => "promptness",
+        }
+    }
+}
+
 /// A property of the cluster that holds in every run, except where a fault has taken a guarantee that it needs.
 #[derive(Clone, Copy)]
 pub struct Invariant {
@@ -64,6 +86,8 @@ pub struct Invariant {
     pub name: &'static str,
     /// A one-line statement of the invariant, which a report shows beside a violation.
     pub description: &'static str,
+    /// Which runs check it.
+    pub tier: Tier,
     /// The APIs whose responses it judges, if it is a reference model.
     pub modelled_apis: &'static [ApiKey],
     /// The guarantees that it relies on. A failure is excused if its entity has lost one of them.
@@ -117,6 +141,7 @@ impl Invariant {
     /// Holds while the [transaction history](history::transactions) has no anomaly of these kinds.
     const fn forbidding(anomalies: &'static [AnomalyKind]) -> Self {
         Self {
+            tier: Tier::Guarantee,
             needs: checks::ANOMALY_NEEDS,
             exceptions: &[Exemption::LateTransactionRequest],
             ..Self::base(&[EventKind::Client, EventKind::Transaction], CheckSource::Anomalies(anomalies))
@@ -127,6 +152,7 @@ impl Invariant {
         Self {
             name: "",
             description: "",
+            tier: Tier::Model,
             modelled_apis: &[],
             needs: &[],
             exceptions: &[],
@@ -264,6 +290,7 @@ impl InvariantChecker {
         if self.violation.is_some() {
             return;
         }
+        let time_of_trace = self.ledger.now;
         let kind = observed.event.kind() as usize;
         let mut violated = self.prechecks[kind].iter().find_map(|at| {
             let (invariant, check) = &mut self.invariants[*at];
@@ -285,6 +312,11 @@ impl InvariantChecker {
         self.violation = violated.map(|(at, failure)| {
             Violation::new(&self.invariants[at].0, failure, &self.ledger, observed.at, observed.ordinal)
         });
+
+        // The choice of faults depends on the ledger and its time, and must be the same with and without inspections.
+        if observed.event.kind().is_inspection() && self.violation.is_none() {
+            self.ledger.now = time_of_trace;
+        }
     }
 
     /// Runs the end-of-run check of every invariant.
@@ -311,6 +343,16 @@ mod tests {
     fn invariants_have_distinct_names_and_a_description() {
         let names = all().into_iter().filter(|it| !it.name.is_empty() && !it.description.is_empty()).map(|it| it.name);
         assert_eq!(names.collect::<collections::SortedSet<_>>().len(), all().len());
+    }
+
+    #[test]
+    fn guarantees_need_no_inspection_and_include_all_that_real_runs_check() {
+        for invariant in all() {
+            let mut kinds = invariant.check_kinds.iter().chain(invariant.precheck_kinds);
+            let is_guarantee = invariant.tier == Tier::Guarantee;
+            assert!(!is_guarantee || !kinds.any(|kind| kind.is_inspection()), "{}", invariant.name);
+            assert!(is_guarantee || matches!(invariant.in_history, InHistory::Never), "{}", invariant.name);
+        }
     }
 
     #[test]

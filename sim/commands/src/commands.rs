@@ -91,6 +91,8 @@ pub struct SingleRunArgs {
     #[arg(long, value_parser = mutants_or_report)]
     mutant: Option<String>,
     #[arg(long)]
+    all_checks: bool,
+    #[arg(long)]
     canary: Option<String>,
     #[arg(long)]
     trace: bool,
@@ -191,7 +193,7 @@ impl SingleRunArgs {
             exit_when_stdin_closes()?;
         }
         self.trust.apply();
-        let job = SimJob { source: self.source, seed: self.seed, mutant: self.mutant };
+        let job = SimJob { source: self.source, seed: self.seed, mutant: self.mutant, all_checks: self.all_checks };
         let keep = self.trace.then_some(0..u64::MAX);
         let focus = self.focus.map(SimTime::from_nanos);
         let detail = if self.record { SimTime::START..SimTime::NEVER } else { Range::default() };

@@ -307,8 +307,7 @@ impl ServiceRunner {
         let path = directory.join(format!("{}.toml", self.name));
         folder::write_exactly(&path, scenario.to_toml().as_bytes()).await?;
 
-        let job =
-            SimJob { source: path.to_string_lossy().into_owned(), seed: scenario.seeds_or_default()[0], mutant: None };
+        let job = SimJob::new(path.to_string_lossy().into_owned(), scenario.seeds_or_default()[0]);
         let status_file = directory.join(STATUS);
         let mut running = pin!(run_in_child(job, ProcessOptions { status_file: Some(&status_file), ..options }));
         loop {

@@ -23,7 +23,13 @@ pub enum CheckedScope {
 /// of them are simulated, or there is only one.
 pub fn describe_checks(outcomes: &[&RunOutcome]) -> Option<String> {
     let scopes: Vec<CheckedScope> = outcomes.iter().filter_map(|outcome| outcome.checked).collect();
+    let is_self_test = outcomes.iter().all(|outcome| outcome.has_all_checks || outcome.checked.is_none());
+    let violations: u64 = outcomes.iter().map(|outcome| outcome.violations()).sum();
     let subject = match *scopes.first()? {
+        CheckedScope::Cluster(_) if !is_self_test => {
+            let result = if violations == 0 { "none violated".to_owned() } else { counted(violations, "violation") };
+            return Some(format!("Checked Kafka's guarantees in {}: {result}.", describe_changes(&scopes)));
+        }
         CheckedScope::Cluster(_) => describe_changes(&scopes),
         CheckedScope::ClientHistory { invariants } => {
             let all = invariants::all().len();
@@ -31,11 +37,12 @@ pub fn describe_checks(outcomes: &[&RunOutcome]) -> Option<String> {
         }
     };
 
-    let result = match outcomes.iter().map(|outcome| outcome.violations()).sum::<u64>() {
+    let result = match violations {
         0 => "no invariant violated".to_owned(),
         violations => counted(violations, "violation"),
     };
-    let exemptions = describe_exemptions(outcomes).map(|sentence| format!(" {sentence}")).unwrap_or_default();
+    let exemptions = describe_exemptions(outcomes).filter(|_| is_self_test);
+    let exemptions = exemptions.map(|sentence| format!(" {sentence}")).unwrap_or_default();
     Some(format!("Checked {subject}: {result}.{exemptions}"))
 }
 
@@ -76,7 +83,7 @@ mod tests {
 
     fn simulated() -> RunOutcome {
         let counts = ChangeCounts { isr_changes: 2, high_watermark_advances: 300, elections: 1, rebalances: 0 };
-        RunOutcome { checked: Some(CheckedScope::Cluster(counts)), ..RunOutcome::default() }
+        RunOutcome { checked: Some(CheckedScope::Cluster(counts)), has_all_checks: true, ..RunOutcome::default() }
     }
 
     #[test]
@@ -102,6 +109,15 @@ mod tests {
         assert_eq!(
             second,
             "An exemption excused 6 failed checks that the faults or the settings explain: lost_record."
+        );
+    }
+
+    #[test]
+    fn users_sentence_names_the_guarantees_and_no_exemption() {
+        let exemptions = [("lost_record".to_owned(), 3)].into();
+        assert_eq!(
+            describe_checks(&[&RunOutcome { has_all_checks: false, exemptions, ..simulated() }]).unwrap(),
+            "Checked Kafka's guarantees in 2 ISR changes, 300 high-watermark advances, 1 election and 0 rebalances: none violated."
         );
     }
 

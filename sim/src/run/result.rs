@@ -88,6 +88,8 @@ pub struct RunOutcome {
     pub states: Vec<ReachedState>,
     /// Whether a mutant was enabled.
     pub has_mutant: bool,
+    /// Whether the run had the checks of the self-test, and not only those of Kafka's guarantees.
+    pub has_all_checks: bool,
     /// The number of times that each enabled mutant changed a value, if it ever did.
     pub diverged: SortedMap<String, u64>,
     /// A summary of the client history.

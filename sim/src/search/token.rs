@@ -13,7 +13,24 @@ pub struct SimJob {
     pub seed: u64,
     /// The mutant to enable, if any.
     pub mutant: Option<String>,
+    /// Whether the run has the checks of the self-test, whatever its scenario says.
+    pub all_checks: bool,
 }
+
+impl SimJob {
+    /// Returns a user's run of a scenario.
+    pub fn new(source: impl Into<String>, seed: u64) -> Self {
+        Self { source: source.into(), seed, mutant: None, all_checks: false }
+    }
+
+    /// Returns a run of the self-test.
+    pub fn of_self_test(source: impl Into<String>, seed: u64, mutant: Option<String>) -> Self {
+        Self { source: source.into(), seed, mutant, all_checks: true }
+    }
+}
+
+/// The prefix of a token with all checks, unless its source or its mutant implies them.
+const SELF_TEST_PREFIX: &str = "selftest:";
 
 /// The source name of scenarios that are generated from their seed.
 pub const SWARM: &str = "swarm";
@@ -69,7 +86,7 @@ impl ReplayToken {
         Self { job: job.clone(), code_version: built_in::code_version().into() }
     }
 
-    /// Parses a token of the form `source:seed[+mutant]@code_version`.
+    /// Parses a token of the form `[selftest:]source:seed[+mutant]@code_version`.
     ///
     /// # Errors
     /// Returns a message with an example of the format if `text` is malformed.
@@ -80,13 +97,20 @@ impl ReplayToken {
         let (seed, mutant) =
             seed.split_once('+').map_or((seed, None), |(seed, mutant)| (seed, Some(mutant.to_string())));
         let seed = seed.parse().map_err(|_| invalid())?;
-        Ok(Self { job: SimJob { source: source.into(), seed, mutant }, code_version: code_version.into() })
+        let job = match source.strip_prefix(SELF_TEST_PREFIX) {
+            None if mutant.is_none() && !is_generated(source) => SimJob::new(source, seed),
+            rest => SimJob::of_self_test(rest.unwrap_or(source), seed, mutant),
+        };
+        Ok(Self { job, code_version: code_version.into() })
     }
 }
 
 impl fmt::Display for ReplayToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let SimJob { source, seed, mutant } = &self.job;
+        let SimJob { source, seed, mutant, all_checks } = &self.job;
+        if *all_checks && mutant.is_none() && !is_generated(source) {
+            f.write_str(SELF_TEST_PREFIX)?;
+        }
         write!(f, "{source}:{seed}")?;
         if let Some(mutant) = mutant {
             write!(f, "+{mutant}")?;
@@ -122,7 +146,7 @@ mod tests {
     #[test]
     fn token_round_trips_and_rejects_malformed_input() {
         for mutant in [None, Some("ack-after-stepdown".to_string())] {
-            let token = ReplayToken::of(&SimJob { source: "isr/leader-power-loss".into(), seed: 0x5bd1, mutant });
+            let token = ReplayToken::of(&SimJob::of_self_test("isr/leader-power-loss", 0x5bd1, mutant));
             assert_eq!(ReplayToken::parse(&token.to_string()), Ok(token));
         }
         assert_eq!(ReplayToken::parse("swarm:19@1").unwrap().job.seed, 19);

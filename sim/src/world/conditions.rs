@@ -100,7 +100,6 @@ impl LiveState {
         let is_within_entry = matches!(
             observed.event,
             AnyEvent::Controller(ControllerEvent::Applied { .. } | ControllerEvent::EntryApplied { .. })
-                | AnyEvent::Inspection(_)
         );
         if !is_within_entry || self.unseen.is_none_or(|(at, _)| at < observed.at) {
             self.catch_up(observed.at, ledger);

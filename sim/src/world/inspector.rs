@@ -45,12 +45,12 @@ pub(super) struct Inspector {
 
 impl Inspector {
     /// Inspects all running nodes if the interval has passed. The calling task must hold no lock of a broker.
-    pub fn inspect_if_due(&mut self, ledger: &Ledger) -> Vec<(BrokerId, Inspection)> {
+    pub fn inspect_if_due(&mut self, ledger: &Ledger, now: SimTime) -> Vec<(BrokerId, Inspection)> {
         let mut found = Vec::new();
-        if ledger.now < self.next_at {
+        if now < self.next_at {
             return found;
         }
-        self.next_at = ledger.now + INTERVAL;
+        self.next_at = now + INTERVAL;
 
         for (&id, node) in &self.nodes {
             if !ledger.nodes.get(id).is_some_and(|node| node.running) {

@@ -47,6 +47,8 @@ pub struct RunObservers {
     pub live: Option<LiveState>,
     /// Whether the run has its verdict. Its tasks may still emit events while they end.
     pub is_finished: bool,
+    /// Whether the run looks at the files and the tables of its nodes, which only the self-test needs.
+    pub inspects_nodes: bool,
     /// The abstract states, if the run is one of a search.
     pub states: Option<StateRecorder>,
     /// The APIs whose messages a step of the timeline is waiting for.
@@ -97,8 +99,10 @@ impl RunObservers {
         }
 
         let mut effects = self.observe_other(envelope, broker, any);
-        for inspection in self.inspect_files(broker, any) {
-            effects = effects.or(self.dispatch(envelope, broker, AnyEvent::Inspection(&inspection)));
+        if self.inspects_nodes {
+            for inspection in self.inspect_files(broker, any) {
+                effects = effects.or(self.dispatch(envelope, broker, AnyEvent::Inspection(&inspection)));
+            }
         }
         effects
     }
@@ -192,8 +196,11 @@ impl RunObservers {
     fn inspect(&mut self, envelope: &EventEnvelope, broker: BrokerId, fact: AnyEvent<'_>) -> EventEffects {
         let ledger = &self.checker.ledger;
         let found = match fact {
+            _ if !self.inspects_nodes => Vec::new(),
             // No lock is held when a request arrives, and heartbeats arrive even in an idle cluster.
-            AnyEvent::Handler(HandlerEvent::Received(_)) => self.inspector.inspect_if_due(ledger),
+            AnyEvent::Handler(HandlerEvent::Received(_)) => {
+                self.inspector.inspect_if_due(ledger, SimTime::from_nanos(envelope.at))
+            }
             AnyEvent::Replica(ReplicaEvent::Compacted { partition, end }) => {
                 let log = self.inspector.read_compacted(ledger, broker, *partition, *end);
                 Vec::from_iter(log.map(|log| (broker, log)))
@@ -240,11 +247,15 @@ impl RunObservers {
         let observed =
             ObservedEvent { at: SimTime::from_nanos(envelope.at), ordinal: envelope.ordinal, broker, event: fact };
         let held = self.checker.violation.is_none();
-        if let Some(live) = &mut self.live {
+        // What the run does and reports must be the same with and without inspections.
+        let is_in_trace = !fact.kind().is_inspection();
+        if is_in_trace && let Some(live) = &mut self.live {
             live.before_event(&observed, &self.checker.ledger);
         }
         // A client's reason must never excuse anything, and its own events are checked.
-        if !matches!(fact, AnyEvent::ClientDecision(_)) {
+        if matches!(fact, AnyEvent::ClientDecision(_)) {
+            self.checker.ledger.forget_previous_event();
+        } else {
             self.checker.observe(&observed);
         }
         if held && let Some(violation) = &mut self.checker.violation {
@@ -253,19 +264,20 @@ impl RunObservers {
                 on_violation(&self.checker);
             }
         }
-        if !matches!(fact, AnyEvent::Handler(_) | AnyEvent::GroupOperation(_) | AnyEvent::Inspection(_)) {
+        if is_in_trace {
             self.update_summaries(&observed);
         }
         let violation = self.checker.violation.as_ref().filter(|_| held);
         let ledger = &self.checker.ledger;
-        if violation.is_some() || self.recorder.wants(&observed) {
+        if violation.is_some() || (is_in_trace && self.recorder.wants(&observed)) {
             let mut recording = self.recorder.lock();
             recording.observe(envelope.node, &observed, ledger);
             if violation.is_some() {
                 recording.record_violating_event(&observed, ledger);
             }
         }
-        let wakes_step = self.live.as_mut().is_some_and(|live| live.after_event(&observed, ledger, &self.recorder));
+        let live = self.live.as_mut().filter(|_| is_in_trace);
+        let wakes_step = live.is_some_and(|live| live.after_event(&observed, ledger, &self.recorder));
         if let Some(violation) = violation {
             self.recorder.lock().record_violation(violation, ledger);
         }

@@ -36,6 +36,8 @@ pub struct SimOptions {
     pub mutant: Option<String>,
     /// Whether subscribers also receive network events.
     pub observe_network: bool,
+    /// Whether they also receive what nodes [show](crate::observe::show).
+    pub inspects_nodes: bool,
     /// The real time without progress after which the watchdog reports the run as stuck.
     pub watchdog_timeout: Duration,
     /// The maximum duration of the run in virtual time.
@@ -53,6 +55,7 @@ impl Default for SimOptions {
             buggify: false,
             mutant: None,
             observe_network: false,
+            inspects_nodes: false,
             watchdog_timeout: Duration::from_secs(60),
             time_limit: Some(Duration::from_secs(86_400)),
             start_date_ms: None,

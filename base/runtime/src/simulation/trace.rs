@@ -95,6 +95,10 @@ pub(super) fn emit(event: &dyn Event) {
     });
 }
 
+pub(crate) fn is_inspected() -> bool {
+    current_process().is_some() && sim(|sim| sim.inspects_nodes)
+}
+
 /// Notifies the subscribers of an event that is no part of the trace. It gets the ordinal of the last one that is.
 pub(crate) fn show(event: &dyn Event) {
     let Some(ProcessId { node, incarnation }) = current_process() else { return };

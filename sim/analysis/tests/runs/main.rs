@@ -9,3 +9,4 @@ mod logs;
 mod open_questions;
 mod racks;
 mod state;
+mod tiers;

@@ -51,7 +51,7 @@ impl MarkSearch {
     }
 
     fn job(&self, seed: u64) -> SimJob {
-        SimJob { source: self.source.clone(), seed, mutant: None }
+        SimJob::of_self_test(self.source.clone(), seed, None)
     }
 
     fn record(&mut self, seed: u64, outcome: &RunOutcome) -> Option<MarkFinding> {

@@ -127,6 +127,11 @@ impl EventKind {
         Self::Inspection,
         Self::Tier,
     ];
+
+    /// Returns whether only a run that inspects its nodes has such events. They are no part of its trace.
+    pub fn is_inspection(self) -> bool {
+        matches!(self, Self::Inspection | Self::Files | Self::GroupOperation | Self::Handler)
+    }
 }
 
 impl AnyEvent<'_> {

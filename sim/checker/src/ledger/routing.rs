@@ -1,7 +1,7 @@
 //! Pure. Passes each event to the subjects of the ledger that it concerns, with what they need to know of the others.
 
 use super::Ledger;
-use crate::event::observed::{AnyEvent, EventKind, ObservedEvent};
+use crate::event::observed::{AnyEvent, ObservedEvent};
 use history::event::ProcessStarted;
 use metadata::event::ControllerEvent;
 use scenario::Scenario;
@@ -37,13 +37,13 @@ impl Ledger {
     pub fn apply(&mut self, observed: &ObservedEvent<'_>) {
         let node = observed.broker;
         self.forget_previous_event();
-        // The choice of faults depends on the ledger and its time, and a look at the files must not change the run.
-        if observed.event.kind() == EventKind::Files {
-            return;
-        }
         self.now = observed.at;
-        if let AnyEvent::Handler(event) = observed.event {
-            return self.requests.observe(node, event, &self.metadata, self.now);
+        // An inspection must not change the run, so it reaches only what no choice of faults depends on.
+        match observed.event {
+            AnyEvent::Handler(event) => return self.requests.observe(node, event, &self.metadata, self.now),
+            AnyEvent::GroupOperation(event) => return self.sessions.group_operation(event, self.now),
+            AnyEvent::Inspection(_) => return,
+            _ => {}
         }
         self.journal.observe(observed.event);
         self.metadata.track_offsets(observed);
@@ -72,12 +72,12 @@ impl Ledger {
             AnyEvent::ShareClient(event) => self.shares.client_event(event),
             AnyEvent::Member(event) => self.reads.member_event(event),
             AnyEvent::Exchange(exchange) => self.sessions.observe(node, exchange, &self.setup, &self.health, self.now),
-            AnyEvent::GroupOperation(event) => self.sessions.group_operation(event, self.now),
             AnyEvent::Transaction(_)
             | AnyEvent::ClientDecision(_)
             | AnyEvent::Tenant(_)
             | AnyEvent::Mirror(_)
             | AnyEvent::Handler(_)
+            | AnyEvent::GroupOperation(_)
             | AnyEvent::Inspection(_) => {}
         }
 
@@ -88,7 +88,8 @@ impl Ledger {
         self.observe_client_transactions(observed.event);
     }
 
-    fn forget_previous_event(&mut self) {
+    /// Forgets what the latest event has changed, which concerns no later one.
+    pub fn forget_previous_event(&mut self) {
         self.requests.forget_previous_event();
         self.metadata.new_record = None;
         self.committed.new_batches.clear();

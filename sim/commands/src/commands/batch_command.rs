@@ -159,7 +159,7 @@ impl BatchArgs {
             move |job| counter.add_running(job)
         });
         let mut progress = driver::JobProgress::default();
-        let mut growth = spec.command.has_random_faults().then(StateGrowth::default);
+        let mut growth = matches!(spec.command, BatchCommand::SelftestSweep).then(StateGrowth::default);
         let mut all = Vec::new();
         let mut on_result = |done: &JobResult| {
             // A long sweep has no room for the states.

@@ -479,6 +479,14 @@ impl<'a> BatchReport<'a> {
             let steps = counted(without_target, "random step");
             sentences.push(format!("Omitted {steps}, for lack of a target or a condition."));
         }
+        let injected = self.injected_faults();
+        let of_injected_kinds: u64 =
+            withheld.iter().filter(|(kind, _)| injected.get(*kind) > Some(&0)).map(|(_, count)| count).sum();
+        if of_injected_kinds > 0 {
+            let steps = counted(of_injected_kinds, "random step");
+            sentences.push(format!("Omitted {steps} that the cluster might not have survived at that moment."));
+        }
+        withheld.retain(|kind, _| injected.get(kind) <= Some(&0));
         if !withheld.is_empty() {
             let counts: Vec<String> = withheld.iter().map(|(kind, count)| format!("{kind}={count}")).collect();
             let advice = " This sweep says nothing about them: `gregor sim check` shows what they cost.";
@@ -609,7 +617,7 @@ impl<'a> BatchReport<'a> {
             text += &wrap(&format!("faults: {}", injected.join(" ")), "");
         }
         let exemptions: Vec<String> = self.exemptions().iter().map(|(name, runs)| format!("{name}={runs}")).collect();
-        if self.is_sweep() && !exemptions.is_empty() {
+        if matches!(self.command, BatchCommand::SelftestSweep) && !exemptions.is_empty() {
             text += &wrap(&format!("runs in which an exemption excused a check: {}", exemptions.join(" ")), "");
         }
         if self.repeated > 0 {
@@ -782,7 +790,7 @@ pub(super) mod tests {
         let failure = |kind| RunFailure { kind, what: "a \"b\" & c\u{7}".into(), ..RunFailure::default() };
         let outcomes = Outcomes { lost: Some(seed), ..Outcomes::default() };
         let outcome = RunOutcome { failure: kind.map(failure), outcomes, ..RunOutcome::default() };
-        JobResult { job: SimJob { source: "a<b.toml#1".into(), seed, mutant: None }, outcome, other_hash: None }
+        JobResult { job: SimJob::new("a<b.toml#1", seed), outcome, other_hash: None }
     }
 
     #[test]

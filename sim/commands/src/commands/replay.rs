@@ -79,7 +79,7 @@ pub struct LocatedRun {
     recorded_assertions: Vec<AssertionResult>,
     /// The target and the compiler that a run directory has recorded, in words, if this build has others.
     other_platform: Option<String>,
-    /// Whether the code or the scenario has changed since the run.
+    /// Whether the code, the scenario or the checks have changed since the run.
     has_changed: bool,
     /// Whether the scenario has.
     is_edited: bool,
@@ -127,7 +127,7 @@ impl RunLocator {
         }
         let selected = &selection.scenarios[index];
         let seed = self.seed.unwrap_or_else(|| selected.scenario.seeds_or_default()[0]);
-        Ok(SimJob { source: selected.source.clone(), seed, mutant: None })
+        Ok(SimJob::new(selected.source.clone(), seed))
     }
 }
 
@@ -260,7 +260,7 @@ fn from_directory(path: &Path, load: ScenarioLoader) -> Result<LocatedRun, CliEr
     let is_other_build = warn_of_other_build(&summary.code_version, &summary.commit);
     let file = path.join(folder::SCENARIO);
     let source = folder::relative(&file).to_string_lossy().into_owned();
-    let mut run = LocatedRun::of(SimJob { source, seed: summary.seed, mutant: summary.mutant.clone() }, load)?;
+    let mut run = LocatedRun::of(SimJob { mutant: summary.mutant.clone(), ..SimJob::new(source, summary.seed) }, load)?;
     run.is_edited = folder::is_edited(path, &summary);
     run.has_changed = run.is_edited || is_other_build;
     if run.is_edited {
@@ -312,6 +312,9 @@ pub struct ReplayArgs {
     /// Output format; `json` prints the history as JSON lines, or with --at the state as one document
     #[arg(short, long, value_enum, default_value = "table", conflicts_with_all = ["trace", "out"])]
     output: OutputFormat,
+    /// Also check how gregor works inside, as `gregor sim selftest` does. The run stays the same, and takes longer
+    #[arg(long)]
+    all_checks: bool,
     /// Also write the run's report, event log and scenario to this directory, even if the run passes
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -320,7 +323,10 @@ pub struct ReplayArgs {
 impl ReplayArgs {
     /// Repeats the run in this process, prints its event log and its result, and exits.
     pub fn run(self) -> Result<ExitCode, CliError> {
-        let run = self.run.locate_with(downloaded::read)?;
+        let mut run = self.run.locate_with(downloaded::read)?;
+        let adds_checks = self.all_checks && !run.variant.scenario.all_checks;
+        run.job.all_checks |= adds_checks;
+        run.variant.scenario.all_checks |= adds_checks;
         if let Some(file) = self.out.as_deref().and_then(folder::file_at_risk) {
             return Err(CliError::usage(format!("--out would overwrite {}: write another directory", file.display())));
         }
@@ -352,6 +358,8 @@ impl ReplayArgs {
         };
         let detail = if self.trace { SimTime::START..SimTime::NEVER } else { Range::default() };
         let mut outcome = play(RunOptions { capture, record: true, detail, ..RunOptions::default() });
+        // A run ends at its first violation.
+        run.has_changed |= adds_checks && outcome.violations() > 0;
         run.add_command_results(&mut outcome);
         if self.out.is_some() && !self.trace {
             outcome.recorded = play(driver::recording_options(failure::focus(&outcome))).recorded;

@@ -89,7 +89,7 @@ impl ScenarioJobs {
                 None => selected.scenario.seeds_or_default().into_iter().collect(),
             };
             for seed in seeds {
-                let job = SimJob { source: selected.source.clone(), seed, mutant: None };
+                let job = SimJob::new(selected.source.clone(), seed);
                 match selected.scenario.service() {
                     Some(_) => jobs.with_services.extend(vec![job; usize::from(repetitions)]),
                     None => jobs.simulated.push(job),

@@ -63,7 +63,7 @@ impl SweepArgs {
 
         let end = count.map_or(u64::MAX, |count| self.first_seed + count);
         let jobs = (self.first_seed..end)
-            .flat_map(move |seed| sources.clone().into_iter().map(move |source| SimJob { source, seed, mutant: None }));
+            .flat_map(move |seed| sources.clone().into_iter().map(move |source| SimJob::new(source, seed)));
         self.batch.run_jobs(&spec, jobs, Vec::new()).map(ExitCode::from)
     }
 

@@ -31,7 +31,7 @@ const GUARDS: &str = "guards/";
 fn event_log(file: &str, Variant { name, scenario }: &Variant) -> String {
     let seed = scenario.seeds[0];
     let name = name.as_ref().map_or(file.into(), |variant| format!("{file} {variant}"));
-    let outcome = analysis::run(scenario, seed, RunOptions::default());
+    let outcome = analysis::run(&Scenario { all_checks: true, ..scenario.clone() }, seed, RunOptions::default());
     assert!(outcome.failure.is_none(), "{name}: {}", outcome.verdict());
     assert!(!outcome.is_inconclusive(), "{name}: {:?}", outcome.questions.open);
     // Otherwise a scenario could pass only because its faults have switched off the invariants that it tests.

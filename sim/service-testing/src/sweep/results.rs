@@ -357,7 +357,7 @@ impl ServiceSearchReport {
         without_earlier(&mut outcome, &under_way.passed);
 
         let source = format!("round {} of run {run}", earlier + 1);
-        let job = SimJob { source, seed: plan.scenario.seeds_or_default()[0], mutant: None };
+        let job = SimJob::new(source, plan.scenario.seeds_or_default()[0]);
         let done = JobResult { job, outcome, other_hash: None };
         let took = Duration::from_secs_f64(passed.seconds);
         self.rounds.push(SearchedRound::new((run, earlier), (plan.scenario.clone(), Some(plan)), done, took));
@@ -552,7 +552,7 @@ mod tests {
 
     fn result(summary: ServiceSummary) -> JobResult {
         let outcome = RunOutcome { service: Some(summary), ..RunOutcome::default() };
-        JobResult { job: SimJob { source: String::new(), seed: 0, mutant: None }, outcome, other_hash: None }
+        JobResult { job: SimJob::new(String::new(), 0), outcome, other_hash: None }
     }
 
     fn fired(has_fired: bool) -> JobResult {

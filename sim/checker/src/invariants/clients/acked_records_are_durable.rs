@@ -12,7 +12,7 @@
 
 use crate::{
     event::NamedPartition,
-    invariants::{InHistory, Invariant, Ledger, RunEnd, Verdict},
+    invariants::{InHistory, Invariant, Ledger, RunEnd, Tier, Verdict},
     ledger::{Entity, Guarantee},
 };
 use history::outcomes::OutcomeName;
@@ -22,6 +22,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "acked_records_are_durable",
     description: "a record acknowledged with acks=all is never lost",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::Records, Guarantee::TransactionState],
     harm: &[OutcomeName::Lost],
     in_history: InHistory::WithoutRemoval,

@@ -9,7 +9,7 @@
 
 use crate::{
     event::{ClusterEvent, Exchange, Impairment},
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     time::SimTime,
 };
 use client::connection::RequestStage;
@@ -41,6 +41,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "clients_follow_metadata",
     description: "a client neither returns to a deleted topic after one stale response, nor keeps asking a \
                   former leader",
+    tier: Tier::Promptness,
     ..Invariant::stateful::<ClientsFollowMetadata>(&[EventKind::Exchange, EventKind::Simulator])
 };
 

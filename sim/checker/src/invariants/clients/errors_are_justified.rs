@@ -20,7 +20,7 @@ mod table;
 
 use crate::{
     event::{Entry, Exchange},
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::Exemption,
     time::SimTime,
 };
@@ -39,6 +39,7 @@ use table::Cause;
 pub const INVARIANT: Invariant = Invariant {
     name: "errors_are_justified",
     description: "every error code that a well-behaved client receives has a cause",
+    tier: Tier::Promptness,
     exceptions: &[
         Exemption::InjectedDelay,
         Exemption::QuorumRestored,

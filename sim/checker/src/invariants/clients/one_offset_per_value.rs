@@ -6,7 +6,7 @@
 
 use crate::{
     event::ClientEvent,
-    invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::Guarantee,
 };
 
@@ -14,6 +14,7 @@ use crate::{
 pub const INVARIANT: Invariant = Invariant {
     name: "one_offset_per_value",
     description: "a record from an idempotent producer is never duplicated",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::Records, Guarantee::ProducerMemory],
     in_history: InHistory::Always,
     ..Invariant::stateless(&[EventKind::Client], check)

@@ -7,7 +7,7 @@
 
 use crate::{
     event::{ClientEvent, NamedPartition, RecordTag, ShareAction, ShareClientEvent},
-    invariants::{AnyEvent, Check, EventKind, Failure, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Failure, InHistory, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Entity, Guarantee},
 };
 use collections::SortedMap;
@@ -17,6 +17,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "one_value_per_offset",
     description: "all clients see the same record at a given offset",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::Records, Guarantee::TransactionState],
     in_history: InHistory::Always,
     ..Invariant::stateful::<OneValuePerOffset>(&[EventKind::Client, EventKind::Member])

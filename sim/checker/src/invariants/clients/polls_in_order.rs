@@ -10,7 +10,7 @@
 
 use crate::{
     event::{ClientEvent, NamedPartition},
-    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Entity, Exemption, Guarantee, Visibility},
 };
 use collections::SortedMap;
@@ -20,6 +20,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "polls_in_order",
     description: "a consumer receives every record once and in order, except for deleted records",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::Records],
     exceptions: &[Exemption::LostTransactionState],
     in_history: InHistory::WithoutRemoval,

@@ -8,7 +8,7 @@
 
 use crate::{
     event::ClientEvent,
-    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     time::SimTime,
 };
 use protocol::ids::Offset;
@@ -17,6 +17,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "reads_are_committed",
     description: "consumers read only committed records",
+    tier: Tier::Guarantee,
     ..Invariant::stateless(&[EventKind::Client], check)
 };
 

@@ -7,13 +7,14 @@
 
 use crate::{
     event::ClientEvent,
-    invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Tier, Verdict},
 };
 
 /// Detects consumed records that no producer sent to that partition.
 pub const INVARIANT: Invariant = Invariant {
     name: "reads_were_sent",
     description: "every consumed record was produced to the partition that it was read from",
+    tier: Tier::Guarantee,
     in_history: InHistory::Always,
     ..Invariant::stateless(&[EventKind::Client], check)
 };

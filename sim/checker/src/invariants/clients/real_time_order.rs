@@ -5,7 +5,7 @@
 
 use crate::{
     event::{ClientEvent, NamedPartition, RecordTag},
-    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Entity, Guarantee},
 };
 use collections::SortedMap;
@@ -15,6 +15,7 @@ use protocol::ids::{Offset, TopicId};
 pub const INVARIANT: Invariant = Invariant {
     name: "real_time_order",
     description: "a record acknowledged before another is sent has the lower offset",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::Records, Guarantee::TransactionState],
     in_history: InHistory::Always,
     ..Invariant::stateful::<RealTimeOrder>(&[EventKind::Client])

@@ -6,13 +6,14 @@
 
 use crate::{
     event::ClientEvent,
-    invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Tier, Verdict},
 };
 
 /// Detects reads of records whose send failed definitively.
 pub const INVARIANT: Invariant = Invariant {
     name: "rejected_records_are_never_read",
     description: "a rejected record is never read",
+    tier: Tier::Guarantee,
     in_history: InHistory::Always,
     ..Invariant::stateless(&[EventKind::Client], check)
 };

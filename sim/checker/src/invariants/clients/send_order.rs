@@ -6,7 +6,7 @@
 
 use crate::{
     event::{ClientEvent, NamedPartition, RecordTag},
-    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::Guarantee,
 };
 use collections::SortedMap;
@@ -16,6 +16,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "send_order",
     description: "an idempotent producer's records appear in send order",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::ProducerMemory],
     in_history: InHistory::Always,
     ..Invariant::stateful::<SendOrder>(&[EventKind::Client])

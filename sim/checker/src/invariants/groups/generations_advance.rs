@@ -8,7 +8,7 @@
 
 use crate::{
     event::{MemberAction, MemberEvent},
-    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::Guarantee,
 };
 use broker_events::ReplicaEvent;
@@ -19,6 +19,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "generations_advance",
     description: "a group's generation or epoch never decreases, and is committed before a member receives it",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::GroupState],
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Member], check)
 };

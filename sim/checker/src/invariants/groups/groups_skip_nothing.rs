@@ -22,7 +22,7 @@
 
 use crate::{
     event::{ClientEvent, GroupMember, MemberAction, MemberEvent, NamedPartition, PartitionName, RecordTag},
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Tier, Verdict},
     ledger::{Entity, Exemption, Guarantee},
     time::SimTime,
 };
@@ -37,6 +37,7 @@ use storage::event::{AppendOrigin, LogEvent};
 pub const INVARIANT: Invariant = Invariant {
     name: "groups_skip_nothing",
     description: "a group commits only offsets that it has read up to, and eventually reads every record",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::GroupState],
     exceptions: &[Exemption::RecreatedTopic, Exemption::LostTransactionState],
     ..Invariant::stateful::<GroupsSkipNothing>(&[

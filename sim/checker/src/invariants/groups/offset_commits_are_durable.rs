@@ -10,7 +10,7 @@
 
 use crate::{
     event::{CommitValue, GroupMember, MemberAction, MemberEvent, PartitionName},
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::Guarantee,
 };
 use collections::SortedMap;
@@ -21,6 +21,7 @@ use protocol::ids::Offset;
 pub const INVARIANT: Invariant = Invariant {
     name: "offset_commits_are_durable",
     description: "an acknowledged offset commit is durable, and a later offset fetch returns it or a newer one",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::GroupState],
     ..Invariant::stateful::<OffsetCommitsAreDurable>(&[EventKind::Member])
 };

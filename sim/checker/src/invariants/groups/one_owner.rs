@@ -12,7 +12,7 @@
 use super::readmissions::Readmissions;
 use crate::{
     event::{ClientEvent, GroupMember, MemberAction, MemberEvent, PartitionName},
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Exemption, Guarantee},
     time::{SimTime, whole_millis},
 };
@@ -25,6 +25,7 @@ use protocol::ids::TopicId;
 pub const INVARIANT: Invariant = Invariant {
     name: "one_owner",
     description: "within a generation, each partition is consumed by at most one member",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::GroupState],
     exceptions: &[Exemption::ReadmittedMember, Exemption::MissedRebalance],
     ..Invariant::stateful::<OneOwner>(&[EventKind::Replica, EventKind::Member, EventKind::Client])

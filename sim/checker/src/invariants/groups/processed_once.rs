@@ -11,7 +11,7 @@
 use super::readmissions::Readmissions;
 use crate::{
     event::{ClientEvent, MemberAction, MemberEvent, NamedPartition},
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Entity, Exemption, Guarantee},
 };
 use broker_events::ReplicaEvent;
@@ -27,6 +27,7 @@ type OffsetKey = (String, String, PartitionIndex);
 pub const INVARIANT: Invariant = Invariant {
     name: "processed_once",
     description: "a group that commits before it processes never processes a record twice",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::GroupState, Guarantee::LaterRecords],
     exceptions: &[Exemption::LateCommit, Exemption::ReadmittedMember],
     ..Invariant::stateful::<ProcessedOnce>(&[EventKind::Replica, EventKind::Client, EventKind::Member])

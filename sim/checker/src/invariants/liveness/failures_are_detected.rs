@@ -15,13 +15,14 @@ mod followers;
 mod sessions;
 
 use super::Schedule;
-use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict};
 
 /// Detects a cluster that keeps waiting for a failed broker or follower, or that gives up on one too soon.
 pub const INVARIANT: Invariant = Invariant {
     name: "failures_are_detected",
     description: "a broker is fenced when its session has expired, and a follower leaves the ISR when it has lagged for \
                   too long: neither sooner nor much later",
+    tier: Tier::Promptness,
     ..Invariant::stateful::<FailuresAreDetected>(&[
         EventKind::Fetch,
         EventKind::Exchange,

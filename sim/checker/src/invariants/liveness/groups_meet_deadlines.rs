@@ -15,7 +15,7 @@
 use super::Schedule;
 use crate::{
     event::Exchange,
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{GroupSessions, Guarantee, MemberSession, UndisturbedTime},
     time::SimTime,
 };
@@ -29,6 +29,7 @@ use std::time::Duration;
 pub const INVARIANT: Invariant = Invariant {
     name: "groups_meet_deadlines",
     description: "a silent member is removed within its session timeout, and a rebalance ends within its timeout",
+    tier: Tier::Promptness,
     needs: &[Guarantee::GroupState],
     ..Invariant::stateful::<GroupsMeetDeadlines>(&[EventKind::Exchange])
 };

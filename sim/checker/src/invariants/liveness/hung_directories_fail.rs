@@ -8,7 +8,7 @@
 use super::Schedule;
 use crate::{
     event::ClusterEvent,
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     time::SimTime,
 };
 use collections::SortedMap;
@@ -20,6 +20,7 @@ use scenario::fault::DiskEffect;
 pub const INVARIANT: Invariant = Invariant {
     name: "hung_directories_fail",
     description: "a log directory that hangs fails within its timeout and a session timeout",
+    tier: Tier::Promptness,
     ..Invariant::stateful::<HungDirectoriesFail>(&[EventKind::Simulator, EventKind::Fetch, EventKind::Exchange])
 };
 

@@ -14,7 +14,7 @@
 use super::Schedule;
 use crate::{
     event::ClusterEvent,
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     time::SimTime,
 };
 use collections::SortedMap;
@@ -27,6 +27,7 @@ use std::time::Duration;
 pub const INVARIANT: Invariant = Invariant {
     name: "leadership_follows_majority",
     description: "a term has one leader, which keeps its undisturbed voters and resigns once it is replaced",
+    tier: Tier::Promptness,
     ..Invariant::stateful::<LeadershipFollowsMajority>(&[
         EventKind::Controller,
         EventKind::Simulator,

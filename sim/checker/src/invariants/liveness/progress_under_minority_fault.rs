@@ -15,7 +15,7 @@
 use super::CHECK_INTERVAL;
 use crate::{
     event::{ClientEvent, ClusterEvent, RecordTag},
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{BACKOFF, CoreStatus},
     time::{SimTime, in_seconds},
 };
@@ -40,6 +40,7 @@ type Flow = (TopicPartition, u32);
 pub const INVARIANT: Invariant = Invariant {
     name: "progress_under_minority_fault",
     description: "a partition keeps serving its clients while it has a healthy core",
+    tier: Tier::Promptness,
     precheck_kinds: &[EventKind::Replica, EventKind::Client, EventKind::Simulator],
     ..Invariant::stateful::<ProgressUnderMinorityFault>(&[EventKind::Client, EventKind::Simulator])
 };

@@ -9,7 +9,7 @@
 use super::Schedule;
 use crate::{
     event::ClusterEvent,
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     time::SimTime,
 };
 use collections::SortedMap;
@@ -21,6 +21,7 @@ use std::time::Duration;
 pub const INVARIANT: Invariant = Invariant {
     name: "resumed_disks_return",
     description: "a broker restarts by itself when a log directory that has timed out answers again",
+    tier: Tier::Promptness,
     ..Invariant::stateful::<ResumedDisksReturn>(&[EventKind::Simulator, EventKind::Fetch, EventKind::Exchange])
 };
 

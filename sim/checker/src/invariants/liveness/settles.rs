@@ -4,12 +4,13 @@
 //! This file only reports the result. The simulator does the waiting, in `sim/src/run/ending.rs`. It also waits for
 //! reassignments and share groups, and asks less of a partition that has lost more replicas than it can spare.
 
-use crate::invariants::{InHistory, Invariant, Ledger, RunEnd, Verdict};
+use crate::invariants::{InHistory, Invariant, Ledger, RunEnd, Tier, Verdict};
 
 /// Reports a cluster that did not recover before the deadline.
 pub const INVARIANT: Invariant = Invariant {
     name: "settles",
     description: "after all faults are healed, the cluster recovers before the deadline",
+    tier: Tier::Guarantee,
     in_history: InHistory::Always,
     ..Invariant::at_end(at_end)
 };

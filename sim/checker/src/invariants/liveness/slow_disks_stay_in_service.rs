@@ -11,7 +11,7 @@
 
 use crate::{
     event::ClusterEvent,
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     time::{SECOND, SimTime},
 };
 use broker_events::ReplicaEvent;
@@ -26,6 +26,7 @@ use std::time::Duration;
 pub const INVARIANT: Invariant = Invariant {
     name: "slow_disks_stay_in_service",
     description: "a slow disk fails no request and no log directory, and keeps no follower from its turn",
+    tier: Tier::Promptness,
     ..Invariant::stateful::<SlowDisksStayInService>(&[
         EventKind::Simulator,
         EventKind::Replica,

@@ -12,7 +12,7 @@
 
 use super::Schedule;
 use crate::{
-    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Guarantee, Slack},
     time::SimTime,
 };
@@ -36,6 +36,7 @@ struct Phase {
 pub const INVARIANT: Invariant = Invariant {
     name: "transactions_meet_deadlines",
     description: "an abandoned transaction is aborted within its timeout, and a decided one is complete soon",
+    tier: Tier::Promptness,
     needs: &[Guarantee::KnownWrites, Guarantee::TransactionState],
     ..Invariant::stateful::<TransactionsMeetDeadlines>(&[EventKind::Replica, EventKind::Exchange])
 };

@@ -22,7 +22,7 @@ mod logs;
 
 use super::config_span;
 use crate::{
-    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Entity, Guarantee, Replica},
     time::{SECOND, SimTime},
 };
@@ -36,6 +36,7 @@ use std::time::Duration;
 pub const INVARIANT: Invariant = Invariant {
     name: "background_work_is_done",
     description: "background work that is due is done while its parties are undisturbed",
+    tier: Tier::Promptness,
     ..Invariant::stateful::<BackgroundWorkIsDone>(&[
         EventKind::Log,
         EventKind::Replica,

@@ -11,7 +11,7 @@
 
 use crate::{
     event::{Entry, Exchange},
-    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::Guarantee,
     time::{SECOND, SimTime},
 };
@@ -32,6 +32,7 @@ use protocol::{
 pub const INVARIANT: Invariant = Invariant {
     name: "operations_take_effect",
     description: "an admin request gets a response, is refused only for a reason, and is in effect if it succeeds",
+    tier: Tier::Promptness,
     needs: &[Guarantee::CurrentMetadata],
     ..Invariant::stateless(&[EventKind::Exchange], check)
 };

@@ -7,7 +7,7 @@
 //! log.
 
 use crate::{
-    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Guarantee, Replica},
 };
 use broker_events::ReplicaEvent;
@@ -19,6 +19,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "acknowledged_is_replicated",
     description: "a batch acknowledged with acks=all is below the high watermark and on min.insync.replicas \
                   replicas",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::ReplicaHistory],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

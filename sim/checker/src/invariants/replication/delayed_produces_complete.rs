@@ -10,7 +10,7 @@
 
 use crate::{
     event::{ClusterEvent, Impairment},
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::Slack,
     time::SimTime,
 };
@@ -30,6 +30,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "delayed_produces_complete",
     description: "a produce request that waits for the ISR gets a response when its batch is committed, or by its \
                   timeout",
+    tier: Tier::Promptness,
     precheck_kinds: &EventKind::CHANGES,
     ..Invariant::stateful::<DelayedProducesComplete>(&[EventKind::Replica, EventKind::Simulator])
 };

@@ -4,7 +4,7 @@
 
 use crate::{
     event::ClusterEvent,
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
 };
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
@@ -15,6 +15,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "epochs_advance",
     description: "the partition epoch increases by one with each change, and the leader epoch with each new leader",
+    tier: Tier::Guarantee,
     ..Invariant::stateful::<EpochsAdvance>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
 };
 

@@ -10,7 +10,7 @@
 //! Two copies of a batch may differ in their leader epoch if a fault has changed one before it was synced.
 
 use crate::{
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Batch, Exemption, Guarantee},
 };
 use broker_events::ReplicaEvent;
@@ -29,6 +29,7 @@ struct FollowerState {
 pub const INVARIANT: Invariant = Invariant {
     name: "follower_log_is_leader_prefix",
     description: "when a follower appends, its log is a prefix of its leader's log",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::ReplicaHistory],
     exceptions: &[Exemption::ExceededTolerance],
     ..Invariant::stateful::<FollowerLogIsLeaderPrefix>(&[EventKind::Log, EventKind::Replica])

@@ -7,7 +7,7 @@
 //! epoch of an unclean election is such a notice.
 
 use crate::{
-    invariants::{AnyEvent, EventKind, Failure, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Failure, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Entity, Guarantee},
 };
 use broker_events::ReplicaEvent;
@@ -17,6 +17,7 @@ use protocol::wording::offset_range;
 pub const INVARIANT: Invariant = Invariant {
     name: "followers_serve_committed_records",
     description: "no follower serves an uncommitted record",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::ReplicaHistory],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

@@ -8,7 +8,7 @@
 //! had.
 
 use crate::{
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Entity, Guarantee},
 };
 use broker_events::ReplicaEvent;
@@ -19,6 +19,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "high_watermark_is_covered",
     description: "all ISR members have the records below the high watermark, which does not advance under min ISR",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::Records],
     ..Invariant::stateful::<HighWatermarkIsCovered>(&[EventKind::Replica])
 };

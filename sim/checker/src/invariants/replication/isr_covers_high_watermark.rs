@@ -7,7 +7,7 @@
 //! can spare, the check waits until a new leader has started, and then requires only the records that survive.
 
 use crate::{
-    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Entity, Guarantee},
 };
 use broker_events::ReplicaEvent;
@@ -18,6 +18,7 @@ use protocol::ids::{BrokerId, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "isr_covers_high_watermark",
     description: "every replica in the ISR or ELR has all records below the high watermark",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::MetadataHistory],
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };

@@ -4,13 +4,14 @@
 //! A broker is not checked if it learns of its election only after that leader epoch has ended, or the topic was
 //! deleted.
 
-use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict};
 use broker_events::ReplicaEvent;
 
 /// Compares each new leader's log with the committed log.
 pub const INVARIANT: Invariant = Invariant {
     name: "leader_is_complete",
     description: "a new leader has all committed records",
+    tier: Tier::Guarantee,
     ..Invariant::stateless(&[EventKind::Replica], check)
 };
 

@@ -4,7 +4,7 @@
 
 use crate::{
     event::ClusterEvent,
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
 };
 use broker_events::ReplicaEvent;
 use collections::SortedMap;
@@ -17,6 +17,7 @@ use std::sync::Arc;
 pub const INVARIANT: Invariant = Invariant {
     name: "metadata_prefixes_agree",
     description: "all nodes apply the same metadata records in the same order",
+    tier: Tier::Guarantee,
     ..Invariant::stateful::<MetadataPrefixesAgree>(&[EventKind::Replica, EventKind::Controller, EventKind::Simulator])
 };
 

@@ -10,7 +10,7 @@
 //! - Another copy of the batch was corrupted before it was synced, so that a leader may not know its leader epoch.
 
 use crate::{
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Exemption, Guarantee},
 };
 use broker_events::ReplicaEvent;
@@ -22,6 +22,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "no_truncation_of_committed",
     description: "no replica truncates a committed batch",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::ReplicaHistory],
     exceptions: &[Exemption::RefetchedRecords, Exemption::ExceededTolerance],
     precheck_kinds: &[EventKind::Log],

@@ -1,7 +1,7 @@
 //! Pure. Only one broker appends as leader in a leader epoch, and a pair of offset and leader epoch identifies the same
 //! batch on every replica (KIP-101, KIP-279).
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict};
 use collections::SortedMap;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicPartition};
 use storage::event::{AppendOrigin, LogEvent};
@@ -11,6 +11,7 @@ pub const INVARIANT: Invariant = Invariant {
     name: "one_leader_per_epoch",
     description: "one broker appends per leader epoch, and an offset in that epoch holds the same batch on all \
                   replicas",
+    tier: Tier::Guarantee,
     ..Invariant::stateful::<OneLeaderPerEpoch>(&[EventKind::Log])
 };
 

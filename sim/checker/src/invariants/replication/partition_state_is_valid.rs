@@ -6,7 +6,7 @@
 //! - The same holds for the replicas that a reassignment adds and removes.
 //! - No member of the ISR is in the last known ELR.
 
-use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict};
 use metadata::{image::PartitionImage, record::Record};
 use protocol::ids::{BrokerId, TopicPartition};
 
@@ -14,6 +14,7 @@ use protocol::ids::{BrokerId, TopicPartition};
 pub const INVARIANT: Invariant = Invariant {
     name: "partition_state_is_valid",
     description: "the leader is in the ISR, and no broker has two roles in a partition, or one without a replica",
+    tier: Tier::Guarantee,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Controller], check)
 };
 

@@ -5,7 +5,7 @@
 //! has read it back altered or failed to read it.
 
 use crate::{
-    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::Guarantee,
 };
 use broker_events::ReplicaEvent;
@@ -14,6 +14,7 @@ use broker_events::ReplicaEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "prefixes_agree",
     description: "below the high watermark all replicas hold the same batches",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::ReplicaHistory],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

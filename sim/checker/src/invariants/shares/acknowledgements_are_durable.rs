@@ -8,7 +8,7 @@
 use super::{LeaderCheck, LeaderStep};
 use crate::{
     event::{AcknowledgeReply, ShareAction, ShareClientEvent},
-    invariants::{AnyEvent, Invariant, Ledger, Verdict},
+    invariants::{AnyEvent, Invariant, Ledger, Tier, Verdict},
     ledger::each_offset,
 };
 use broker_events::{ChangeCause, DeliveryAction};
@@ -22,6 +22,7 @@ use shares::partition::StateWrite;
 pub const INVARIANT: Invariant = Invariant {
     name: "acknowledgements_are_durable",
     description: "after a confirmed accept or reject, no current leader delivers the record again",
+    tier: Tier::Guarantee,
     ..Invariant::of_share_leaders::<AcknowledgementsAreDurable>()
 };
 

@@ -10,7 +10,7 @@
 
 use crate::{
     event::{ClientEvent, RecordTag, ShareAction, ShareClientEvent},
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Tier, Verdict},
     ledger::{Entity, Guarantee, each_offset},
 };
 use broker_events::{ChangeCause, DeliveryAction, ShareEvent};
@@ -24,6 +24,7 @@ use protocol::{
 pub const INVARIANT: Invariant = Invariant {
     name: "dead_letters_are_kept",
     description: "a record that a share group has given up is in its dead-letter topic",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::MetadataHistory, Guarantee::LaterRecords],
     ..Invariant::stateful::<DeadLettersAreKept>(&[EventKind::Share, EventKind::Member, EventKind::Client])
 };

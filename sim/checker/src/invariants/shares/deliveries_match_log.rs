@@ -6,13 +6,14 @@
 
 use crate::{
     event::{ShareAction, ShareClientEvent, ShareDelivery},
-    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Guarantee, Visibility},
 };
 
 pub const INVARIANT: Invariant = Invariant {
     name: "deliveries_match_log",
     description: "share consumers get only committed records that their isolation level admits",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::LaterRecords],
     ..Invariant::stateless(&[EventKind::Member], check)
 };

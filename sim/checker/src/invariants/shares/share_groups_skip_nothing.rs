@@ -3,7 +3,7 @@
 //! `share_delivery_is_exact` checks that the leader was right to finish it.
 
 use super::{LeaderCheck, LeaderStep};
-use crate::invariants::Invariant;
+use crate::invariants::{Invariant, Tier};
 use crate::ledger::each_offset;
 use broker_events::DeliveryAction;
 use collections::{SortedMap, SortedSet};
@@ -16,6 +16,7 @@ use shares::partition::StateWrite;
 pub const INVARIANT: Invariant = Invariant {
     name: "share_groups_skip_nothing",
     description: "a share group passes only records that were accepted, given up, aborted or removed",
+    tier: Tier::Guarantee,
     ..Invariant::of_share_leaders::<ShareGroupsSkipNothing>()
 };
 

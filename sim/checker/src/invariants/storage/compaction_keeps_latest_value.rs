@@ -20,7 +20,7 @@
 
 use crate::{
     event::{ClientEvent, NamedPartition, PartitionName, RecordKey, RecordTag},
-    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, RunEnd, Verdict},
+    invariants::{AnyEvent, Check, EventKind, InHistory, Invariant, Ledger, ObservedEvent, RunEnd, Tier, Verdict},
     ledger::{Entity, Exemption, Guarantee, Visibility},
     time::{SimTime, whole_millis},
 };
@@ -84,6 +84,7 @@ impl PartitionHistory {
 pub const INVARIANT: Invariant = Invariant {
     name: "compaction_keeps_latest_value",
     description: "compaction keeps each key's latest record and unexpired tombstones, and resurrects no value",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::ReplicaHistory, Guarantee::Records],
     exceptions: &[Exemption::IndeterminateSend, Exemption::ReadAcrossLeaders, Exemption::ClockError],
     in_history: InHistory::WithoutDeletion,

@@ -9,7 +9,7 @@
 
 use crate::{
     event::ClientEvent,
-    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
 };
 use broker_events::ReplicaEvent;
 
@@ -17,6 +17,7 @@ use broker_events::ReplicaEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "corruption_is_never_served",
     description: "a broker detects on-disk corruption and never sends it to a client or follower",
+    tier: Tier::Guarantee,
     ..Invariant::stateless(&[EventKind::Replica, EventKind::Client], check)
 };
 

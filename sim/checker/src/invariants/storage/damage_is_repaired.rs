@@ -11,7 +11,7 @@
 
 use crate::{
     event::ClusterEvent,
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Entity, Guarantee},
     time::SimTime,
 };
@@ -29,6 +29,7 @@ const REPAIR_MAX: Duration = Duration::from_secs(20);
 pub const INVARIANT: Invariant = Invariant {
     name: "damage_is_repaired",
     description: "a damaged or outdated log is rebuilt without an operator, and with the same batches",
+    tier: Tier::Promptness,
     precheck_kinds: &[EventKind::Replica],
     ..Invariant::stateful::<DamageIsRepaired>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
 };

@@ -9,7 +9,7 @@
 
 use crate::{
     event::ClusterEvent,
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::Exemption,
     time::SimTime,
 };
@@ -32,6 +32,7 @@ const THROTTLE_WINDOWS: [BrokerKey<u64>; 2] = [
 pub const INVARIANT: Invariant = Invariant {
     name: "moves_complete_unnoticed",
     description: "a move between log directories completes",
+    tier: Tier::Promptness,
     exceptions: &[Exemption::SlowMove],
     ..Invariant::stateful::<MovesCompleteUnnoticed>(&[EventKind::Log, EventKind::Replica, EventKind::Simulator])
 };

@@ -10,7 +10,7 @@
 
 use crate::{
     event::ClusterEvent,
-    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
 };
 use protocol::ids::BrokerId;
 
@@ -18,6 +18,7 @@ use protocol::ids::BrokerId;
 pub const INVARIANT: Invariant = Invariant {
     name: "node_runs_until_stopped",
     description: "a node exits without being stopped only for a cause, such as failed disks",
+    tier: Tier::Guarantee,
     ..Invariant::stateless(&[EventKind::Simulator], check)
 };
 

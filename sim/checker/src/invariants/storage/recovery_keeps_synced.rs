@@ -11,7 +11,7 @@
 
 use crate::{
     event::{ClusterEvent, DiskChange},
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Batch, Node},
 };
 use collections::SortedSet;
@@ -22,6 +22,7 @@ use storage::event::LogEvent;
 pub const INVARIANT: Invariant = Invariant {
     name: "recovery_keeps_synced",
     description: "log recovery keeps all synced records and adds none that were not written",
+    tier: Tier::Guarantee,
     precheck_kinds: &[EventKind::Log],
     ..Invariant::stateful::<RecoveryKeepsSynced>(&[EventKind::Log, EventKind::Simulator])
 };

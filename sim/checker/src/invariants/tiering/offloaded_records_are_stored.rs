@@ -6,7 +6,7 @@
 //! - An object leaves the list only below the manifest's own log start offset (KAFKA-15352).
 //! - No replica starts to lead below the end of the manifest, not even after an unclean election.
 
-use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict};
+use crate::invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict};
 use broker_events::ReplicaEvent;
 use protocol::ids::{Offset, TopicPartition};
 use storage::event::LogEvent;
@@ -16,6 +16,7 @@ use storage::remote::{MANIFEST_NAME, Manifest};
 pub const INVARIANT: Invariant = Invariant {
     name: "offloaded_records_are_stored",
     description: "a retained record leaves the replicas only if a listed object in the store has it",
+    tier: Tier::Guarantee,
     precheck_kinds: &[EventKind::Tier],
     ..Invariant::stateful::<OffloadedRecordsAreStored>(&[EventKind::Tier, EventKind::Log, EventKind::Replica])
 };

@@ -7,7 +7,7 @@
 //! `background_work_is_done` checks that the followers adopt the local start offset.
 
 use crate::{
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Guarantee, ServedLog},
     time::{SECOND, SimTime, whole_millis},
 };
@@ -22,6 +22,7 @@ use storage::remote::{ObjectId, RemoteTier};
 pub const INVARIANT: Invariant = Invariant {
     name: "tiers_meet_retention",
     description: "without faults, both tiers meet their retention and the object store keeps no orphan",
+    tier: Tier::Promptness,
     needs: &[Guarantee::MetadataHistory, Guarantee::TrueClocks],
     ..Invariant::stateful::<TiersMeetRetention>(&[EventKind::Inspection, EventKind::Replica])
 };

@@ -6,7 +6,7 @@
 //! coordinator completes a transaction only after all its markers are committed. Deleted topics are exempt.
 
 use crate::{
-    invariants::{EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::{Guarantee, is_in_progress},
 };
 use protocol::{ids::TopicPartition, transaction::ProducerIdAndEpoch};
@@ -17,6 +17,7 @@ use transactions::metadata::TransactionState;
 pub const INVARIANT: Invariant = Invariant {
     name: "no_hanging_transactions",
     description: "every open transaction in a partition is in progress at its coordinator",
+    tier: Tier::Guarantee,
     needs: &[Guarantee::KnownWrites, Guarantee::TransactionState],
     ..Invariant::stateless(&[EventKind::Replica], check)
 };

@@ -9,7 +9,7 @@
 
 use crate::{
     event::ClusterEvent,
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, RunEnd, Tier, Verdict},
     ledger::{Entity, Exemption, Guarantee, Slack, is_in_progress},
     time::SimTime,
 };
@@ -22,6 +22,7 @@ use transactions::record::TransactionalId;
 pub const INVARIANT: Invariant = Invariant {
     name: "transactions_end",
     description: "after the faults end, every transaction ends within its timeout, and no partition stays blocked",
+    tier: Tier::Promptness,
     needs: &[Guarantee::KnownWrites, Guarantee::TransactionState],
     exceptions: &[Exemption::ExceededTolerance],
     ..Invariant::stateful::<TransactionsEnd>(&[EventKind::Replica, EventKind::Fetch, EventKind::Simulator])

@@ -31,7 +31,7 @@ impl FullListArgs {
         }
         list.add_scenarios(|_| true)?;
         for invariant in invariants::all().iter() {
-            list.add("invariant", invariant.name, invariant.description);
+            list.add("invariant", invariant.name, &format!("{}: {}", invariant.tier.name(), invariant.description));
         }
         for canary in canaries::ALL.iter() {
             list.add("canary", canary.name, canary.about);

@@ -75,7 +75,8 @@ impl ScenariosArgs {
             ..BatchSpec::new(BatchCommand::SelftestScenarios, &selection.scenarios, self.jobs)
         };
         let mutant = self.mutant.clone();
-        let simulated = jobs.simulated.into_iter().map(move |job| SimJob { mutant: mutant.clone(), ..job });
+        let simulated =
+            jobs.simulated.into_iter().map(move |job| SimJob::of_self_test(job.source, job.seed, mutant.clone()));
         self.batch.run_jobs(&spec, simulated, jobs.with_services)
     }
 }

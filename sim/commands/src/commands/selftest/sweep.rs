@@ -73,7 +73,7 @@ impl GeneratedSweepArgs {
             checks_coverage: mutant.is_none(),
             ..BatchSpec::new(BatchCommand::SelftestSweep, &[], jobs)
         };
-        let job = move |index: u64| SimJob { source: SWARM.into(), seed: first_seed + index, mutant: mutant.clone() };
+        let job = move |index: u64| SimJob::of_self_test(SWARM, first_seed + index, mutant.clone());
         batch.run_jobs(&spec, indexes.map(job), Vec::new()).map(ExitCode::from)
     }
 }

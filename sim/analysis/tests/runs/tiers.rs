@@ -1,0 +1,33 @@
+//! A run with all checks is the same as one that checks only Kafka's guarantees.
+
+use gregor_analysis::run;
+use scenario::Scenario;
+use sim::{run::RunOptions, search};
+use std::ops::Range;
+
+/// The generated scenarios have faults that depend on the ledger, and steps that wait for events.
+fn assert_same_runs(seeds: Range<u64>) {
+    for seed in seeds {
+        let [of_user, of_self_test] = [false, true].map(|all_checks| {
+            let scenario = Scenario { all_checks, ..search::generate(seed) };
+            let outcome = run(&scenario, seed, RunOptions { record: true, ..RunOptions::default() });
+            assert_eq!(outcome.has_all_checks, all_checks);
+            assert!(outcome.failure.is_none(), "seed {seed}: {}", outcome.verdict());
+            serde_json::json!([outcome.hash, outcome.outcomes, outcome.findings, outcome.recorded])
+        });
+        assert_eq!(of_user[0], of_self_test[0], "seed {seed}");
+        assert!(of_user == of_self_test, "seed {seed} has another result or recording");
+    }
+}
+
+#[test]
+fn all_checks_change_neither_the_run_nor_its_recording() {
+    assert_same_runs(1..7);
+}
+
+mod slow {
+    #[test]
+    fn all_checks_change_none_of_many_runs() {
+        super::assert_same_runs(7..51);
+    }
+}
