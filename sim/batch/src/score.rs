@@ -3,6 +3,10 @@
 //! Each run of the search enables many mutants at once. If it fails, it is repeated with single suspects. A mutant
 //! counts as caught only if the run fails with that mutant alone, and passes without it. All of these runs count towards
 //! the time.
+//!
+//! A mutant may loop without end or exhaust the memory. Halving the mutants of such a run finds it, and it is then *set aside*:
+//! it counts as not caught, and no run enables it again. That takes none of the time, which would otherwise depend on how often
+//! the search happens to meet it.
 
 pub mod draw;
 
@@ -11,7 +15,7 @@ use crate::{
     repin::catching_failure,
 };
 use analysis::failure::process_failure;
-use collections::SortedMap;
+use collections::{SortedMap, SortedSet};
 use sim::{
     mutants::auto::{self, Layer},
     run::RunOutcome,
@@ -34,6 +38,8 @@ pub struct MutantScore {
     pub survived_runs: u64,
     /// The first run that has caught it.
     pub catch: Option<Catch>,
+    /// Whether the process of a run with it alone has died.
+    pub is_set_aside: bool,
 }
 
 /// A run that fails with one mutant, and passes without it.
@@ -74,7 +80,7 @@ pub struct Scoreboard {
     pub bugs: Vec<(SimJob, String)>,
     /// The number of runs of the search, without the repetitions.
     pub runs: u64,
-    /// The number of runs whose process died, each of which counts as the longest possible run.
+    /// The number of runs whose process died.
     pub deaths: u64,
     /// The CPU time of all runs.
     pub cpu_seconds: f64,
@@ -85,6 +91,8 @@ pub struct Scoreboard {
     /// The inquiries, each under its run without mutants.
     inquiries: SortedMap<SimJob, Inquiry>,
     repetitions: Vec<SimJob>,
+    /// The repetitions with half of the mutants of a run whose process has died.
+    halves: SortedSet<SimJob>,
 }
 
 impl Scoreboard {
@@ -93,7 +101,7 @@ impl Scoreboard {
         let at_once = mutants.len();
         let cpu_seconds_max = cpu_time.as_secs_f64();
         let mutants = mutants.into_iter().map(|name| (name, MutantScore::default())).collect();
-        let (bugs, inquiries, repetitions) = Default::default();
+        let (bugs, inquiries, repetitions, halves) = Default::default();
         Self {
             mutants,
             bugs,
@@ -105,6 +113,7 @@ impl Scoreboard {
             at_once,
             inquiries,
             repetitions,
+            halves,
         }
     }
 
@@ -130,6 +139,11 @@ impl Scoreboard {
         self.mutants.iter().filter(|(_, score)| score.catch.is_none()).map(|(name, _)| name.as_str())
     }
 
+    /// Returns the survivors that runs still enable.
+    fn candidates(&self) -> impl Iterator<Item = &str> {
+        self.survivors().filter(|name| !self.mutants[*name].is_set_aside)
+    }
+
     /// Returns the score of each layer that has a mutant in this benchmark. Hand-written mutants are in none.
     pub fn by_layer(&self) -> Vec<LayerScore> {
         let mut layers = Layer::ALL.map(|layer| LayerScore { layer: layer.name(), caught: 0, total: 0 });
@@ -144,7 +158,7 @@ impl Scoreboard {
     }
 
     fn next_job(&mut self) -> Option<SimJob> {
-        if self.cpu_seconds >= self.cpu_seconds_max || self.survivors().next().is_none() {
+        if self.cpu_seconds >= self.cpu_seconds_max || self.candidates().next().is_none() {
             return None;
         }
         if let Some(job) = self.repetitions.pop() {
@@ -152,7 +166,7 @@ impl Scoreboard {
         }
         let seed = self.first_seed + self.runs;
         self.runs += 1;
-        let mut enabled: Vec<&str> = self.survivors().collect();
+        let mut enabled: Vec<&str> = self.candidates().collect();
         enabled.sort_by_key(|name| KeyedRng { seed }.draw(name, 0));
         enabled.truncate(self.at_once);
         let mutant = (!enabled.is_empty()).then(|| enabled.join(","));
@@ -162,7 +176,17 @@ impl Scoreboard {
     fn record(&mut self, job: &SimJob, outcome: &RunOutcome) {
         let has_died = process_failure(outcome).is_some();
         self.deaths += u64::from(has_died);
-        self.cpu_seconds += if has_died { RUN_CPU_MAX.as_secs_f64() } else { outcome.cpu_seconds };
+        let is_half = self.halves.remove(job);
+        if has_died {
+            self.narrow_down_death(job);
+        }
+        if is_half {
+            return;
+        }
+
+        // A death without a mutant can recur with each seed, and the benchmark must still end.
+        self.cpu_seconds +=
+            if has_died && job.mutant.is_none() { RUN_CPU_MAX.as_secs_f64() } else { outcome.cpu_seconds };
         let failure = catching_failure(outcome);
         let control = SimJob { mutant: None, ..job.clone() };
         for name in outcome.diverged.keys().filter(|_| outcome.failure.is_none()) {
@@ -173,7 +197,7 @@ impl Scoreboard {
             (Some(Inquiry { unconfirmed: None, .. }), None) if job.mutant.is_none() => {}
             (None, None) if !has_died => self.at_once = (self.at_once * 3 / 2 + 1).min(self.mutants.len()),
             (None, _) => {
-                self.at_once = self.at_once.min(self.survivors().count()).div_ceil(2);
+                self.at_once = self.at_once.min(self.candidates().count()).div_ceil(2).max(1);
                 self.try_next_suspect(control, self.suspects(outcome));
             }
             (Some(Inquiry { unconfirmed: Some(catch), .. }), _) => match (&outcome.failure, catch.job.mutant.clone()) {
@@ -192,10 +216,26 @@ impl Scoreboard {
         }
     }
 
+    /// Sets the only mutant of a run aside, or repeats the run with each half of its mutants.
+    fn narrow_down_death(&mut self, job: &SimJob) {
+        let names: Vec<&str> = job.mutant.iter().flat_map(|names| names.split(',')).collect();
+        match names[..] {
+            [] => {}
+            [name] => self.mutants.entry(name.to_owned()).or_default().is_set_aside = true,
+            _ => {
+                for half in names.chunks(names.len().div_ceil(2)) {
+                    let repetition = SimJob { mutant: Some(half.join(",")), ..job.clone() };
+                    self.halves.insert(repetition.clone());
+                    self.repetitions.push(repetition);
+                }
+            }
+        }
+    }
+
     /// Returns the mutants that have changed a value in a failed run. The most likely cause is last: the one that has
     /// most rarely done so without harm.
     fn suspects(&self, outcome: &RunOutcome) -> Vec<String> {
-        let mut all: Vec<&str> = self.survivors().filter(|name| outcome.diverged.contains_key(*name)).collect();
+        let mut all: Vec<&str> = self.candidates().filter(|name| outcome.diverged.contains_key(*name)).collect();
         all.sort_by_key(|name| (self.mutants[*name].survived_runs, outcome.diverged[*name]));
         all.into_iter().take(SUSPECTS_MAX).rev().map(str::to_owned).collect()
     }
@@ -235,6 +275,23 @@ mod tests {
         let board = score(|seed, names| names.contains('a') && names.contains('b') || seed > 5 && names.contains('c'));
         assert_eq!(board.survivors().collect::<Vec<_>>(), ["a", "b", "d"]);
         assert_eq!((board.cpu_seconds, board.bugs.len()), (100.0, 0));
+    }
+
+    #[test]
+    fn scoreboard_sets_a_looping_mutant_aside_and_gives_its_time_to_the_others() {
+        let mut board = Scoreboard::new(["a", "b", "c", "d"].map(String::from).into(), 1, Duration::from_secs(100));
+        while let Some(job) = board.next_job() {
+            let loops = job.mutant.as_ref().is_some_and(|names| names.contains('c'));
+            let death = RunFailure {
+                kind: FailureKind::Scenario,
+                name: analysis::failure::PROCESS_FAILURE.into(),
+                ..RunFailure::default()
+            };
+            let cpu_seconds = if loops { 0.0 } else { 1.0 };
+            board.record(&job, &RunOutcome { failure: loops.then_some(death), cpu_seconds, ..RunOutcome::default() });
+        }
+        assert_eq!(board.candidates().collect::<Vec<_>>(), ["a", "b", "d"]);
+        assert_eq!((board.survivors().count(), board.deaths, board.runs), (4, 3, 100));
     }
 
     #[test]

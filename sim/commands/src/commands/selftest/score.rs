@@ -109,6 +109,7 @@ impl ScoreArgs {
         let runs = board.runs;
         let seconds = board.cpu_seconds;
         let layers = board.by_layer();
+        let set_aside = board.mutants.values().filter(|score| score.is_set_aside).count();
         if self.output == OutputFormat::Json {
             let of_row = |row: &Vec<String>| json!({ "name": row[0], "caught_by": row[1], "where": row[4] });
             return output::print_json(&json!({
@@ -117,6 +118,7 @@ impl ScoreArgs {
                 "layers": layers,
                 "runs": runs,
                 "deaths": board.deaths,
+                "set_aside": set_aside,
                 "cpu_seconds": seconds,
                 "caught_within": marks.map(|(seconds, caught)| json!({ "cpu_seconds": seconds, "caught": caught })),
                 "mutants": rows.iter().map(of_row).collect::<Vec<_>>(),
@@ -130,7 +132,7 @@ impl ScoreArgs {
             println!("found {name} without a mutant: gregor sim replay {token}");
         }
         if board.deaths > 0 {
-            println!("the processes of {} runs died or looped, which catches nothing", board.deaths);
+            println!("the processes of {} runs died or looped; mutants set aside for that: {set_aside}", board.deaths);
         }
         for (seconds, caught) in &marks {
             println!("within {seconds:>5.0} CPU seconds: {caught}");
