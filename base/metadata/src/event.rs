@@ -131,6 +131,10 @@ pub enum ControllerEvent {
         next: MetadataOffset,
         /// The digest of the snapshot's image.
         digest: u64,
+        /// The last entry that the snapshot covers.
+        last: Option<RaftEntryId>,
+        /// The members of a dynamic quorum that the controller now has, with the entry that lists them.
+        members: Option<(RaftEntryId, QuorumMembers)>,
     },
     /// The active controller presumes a broker dead and is about to fence it.
     BrokerDead {
@@ -250,7 +254,7 @@ impl Event for ControllerEvent {
                 into.i64(offset.0);
                 into.bytes(&record.encode());
             }
-            Self::SnapshotInstalled { next, digest } => {
+            Self::SnapshotInstalled { next, digest, .. } => {
                 into.i64(next.0);
                 into.u64(*digest);
             }

@@ -1,7 +1,7 @@
 //! Pure. Converts Raft's entries, votes and files to the form that they have in the simulator's events.
 
 use super::log_store::{contents::LogFrame, frames};
-use super::types::{self, LogEntry, LogId, SnapshotMeta, Vote};
+use super::types::{self, LogEntry, LogId, Membership, SnapshotMeta, StoredMembership, Vote};
 use metadata::event::{QuorumMembers, RaftEntryId, RaftPromise, RaftVote, StoredRaftLog};
 use openraft::vote::RaftLeaderId;
 
@@ -11,7 +11,15 @@ pub(super) fn entry_id(id: LogId) -> RaftEntryId {
 
 /// Returns the members that an entry lists. Those of a static quorum have no directories, and are not reported.
 pub(super) fn listed_members(entry: &LogEntry) -> Option<QuorumMembers> {
-    let membership = types::membership_in(entry)?;
+    members_of(types::membership_in(entry)?)
+}
+
+/// Like [`listed_members`], for the members that a state machine has applied. Also returns the entry that lists them.
+pub(super) fn applied_members(applied: &StoredMembership) -> Option<(RaftEntryId, QuorumMembers)> {
+    Some((entry_id((*applied.log_id())?), members_of(applied.membership())?))
+}
+
+fn members_of(membership: &Membership) -> Option<QuorumMembers> {
     let mut members = QuorumMembers::default();
     for (id, node) in membership.nodes() {
         let directory_id = node.endpoint.as_ref()?.directory_id;

@@ -9,7 +9,7 @@ use super::{
     applied::AppliedMetadata,
     identity::IdentityFile,
     log_store::frames::{self, FileTail},
-    reporting::{entry_id, listed_members},
+    reporting::{applied_members, entry_id, listed_members},
     types::{self, ApplyResult, LogId, Membership, MetadataBatch, RaftTypes, Snapshot, SnapshotMeta, StoredMembership},
 };
 use crate::event::ControllerEvent;
@@ -58,6 +58,14 @@ struct AppliedPosition {
 }
 
 impl AppliedPosition {
+    /// Moves to the end of a snapshot.
+    #[mutant("snapshot-keeps-old-voters", meta.last_membership.clone() => self.membership.clone())]
+    fn adopt(&mut self, meta: &SnapshotMeta) {
+        self.bytes_since_snapshot = 0;
+        self.last = meta.last_log_id;
+        self.membership = meta.last_membership.clone();
+    }
+
     fn meta(&self) -> SnapshotMeta {
         SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() }
     }
@@ -253,13 +261,13 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         self.0.identity.record(image.quorum_id()).await?;
         self.0.snapshots.write(meta, &snapshot).await?;
         self.0.applied.replace(image.clone());
-        {
+        let members = {
             let mut position = self.0.position.lock();
-            position.bytes_since_snapshot = 0;
-            position.last = meta.last_log_id;
-            position.membership = meta.last_membership.clone();
-        }
-        emit(|| ControllerEvent::SnapshotInstalled { next: image.offset(), digest: image.digest() });
+            position.adopt(meta);
+            applied_members(&position.membership)
+        };
+        let last = meta.last_log_id.map(entry_id);
+        emit(|| ControllerEvent::SnapshotInstalled { next: image.offset(), digest: image.digest(), last, members });
         self.0.applied.notify_waiters();
         Ok(())
     }

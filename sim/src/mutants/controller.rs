@@ -18,6 +18,13 @@ pub const ALL: &[Mutant] = &[
         seeds_max: 1000,
     },
     Mutant {
+        name: "snapshot-keeps-old-voters",
+        source: "KIP-853",
+        about: "a controller that installs a snapshot keeps the voters that it had before",
+        expected: &["voters_change_one_at_a_time"],
+        seeds_max: 200,
+    },
+    Mutant {
         name: "last-known-elr-stays",
         source: "KIP-966",
         about: "a partition keeps its LastKnownELR after unclean recovery, for a later election",

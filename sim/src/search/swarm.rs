@@ -172,6 +172,7 @@ fn draw_strength(draws: &KeyedRng, key: &str, nth: u64, kind: FaultKind) -> Opti
 mod tests {
     use super::*;
     use collections::SortedSet;
+    use scenario::fault::DiskEffect;
 
     #[test]
     fn generated_scenario_round_trips_through_toml() {
@@ -191,6 +192,15 @@ mod tests {
         let is_handwritten = |kind: &FaultKind| matches!(kind, FaultKind::ClientStop | FaultKind::ClientRestart);
         let drawn: SortedSet<FaultKind> = drawn.into_iter().filter(|kind| !is_handwritten(kind)).collect();
         assert_eq!(drawn, kinds.chain(tiering::FAULTS).chain(of_members).collect());
+    }
+
+    #[test]
+    fn swarm_often_combines_transactions_with_disk_errors() {
+        let with_transactions = Vec::from_iter((0..1_000).map(scenario).filter(Scenario::has_transactions));
+        let fails_writes =
+            |step: &TimelineStep| step.fault.is_some_and(|kind| kind.effects().disk == DiskEffect::Errors);
+        let combined = with_transactions.iter().filter(|drawn| drawn.timeline.iter().any(fails_writes)).count();
+        assert!(combined * 7 > with_transactions.len(), "{combined} of {}", with_transactions.len());
     }
 
     #[test]

@@ -56,7 +56,7 @@ fn baselines(parallel: usize, execute: LabelledExecutor<'_>) -> Result<Vec<JobRe
     for (name, text) in built_in::scenarios() {
         if let Some(scenario) = Scenario::parse(text).ok().filter(|scenario| scenario.stress) {
             let seed = scenario.seeds_or_default()[0];
-            jobs.push(SimJob::of_self_test((*name), seed, Some(auto::REPORT.into())));
+            jobs.push(SimJob::of_self_test(*name, seed, Some(auto::REPORT.into())));
         }
     }
 

@@ -21,7 +21,7 @@ use protocol::{
 };
 use scenario::{
     AdminOperation, Budget, InternalKind, Scenario, TopicSpec, VERSION_LIMIT,
-    fault::{FaultKind, Prerequisite, TargetKind},
+    fault::{DiskEffect, FaultKind, Prerequisite, TargetKind},
 };
 
 /// The faults that replace a leader. Most timelines have one of them.
@@ -31,6 +31,8 @@ pub const FAILOVERS: [FaultKind; 5] =
 const FAULTLESS_PERCENT: u64 = 8;
 /// The percentage of seeds whose operator moves the replicas and leaders of any topic, instead of the first.
 const ANY_TOPIC_PERCENT: u64 = 35;
+/// The percentage of seeds with groups or transactions in which writes to a disk fail, beside their other faults.
+const COORDINATOR_DISK_PERCENT: u64 = 20;
 
 /// How much more a fault weighs if it concerns the focus of its seed.
 const FOCUS_FACTOR: u64 = 4;
@@ -84,6 +86,13 @@ pub fn choose(draws: &KeyedRng, scenario: &Scenario) -> Vec<Action> {
             _ => Action::Fault(kind),
         });
     }
+    // A coordinator has a path of its own for a failed write, which no other fault reaches.
+    let has_coordinator = scenario.first_group().is_some() || scenario.has_transactions();
+    if has_coordinator && draws.chance("coordinator-disk", 0, COORDINATOR_DISK_PERCENT) {
+        let failing = weights.iter().filter(|(weight, kind)| *weight > 0 && fails_writes(*kind));
+        let kinds: Vec<FaultKind> = failing.map(|(_, kind)| *kind).collect();
+        actions.push(Action::Fault(*draws.pick("coordinator-disk-fault", 0, &kinds)));
+    }
     if draws.chance("fails-over", 0, 75) {
         actions.push(Action::Fault(*draws.pick("failover", 0, &FAILOVERS)));
     }
@@ -92,6 +101,10 @@ pub fn choose(draws: &KeyedRng, scenario: &Scenario) -> Vec<Action> {
         actions.extend([FaultKind::Partition, FaultKind::OneWayCut].map(Action::Fault));
     }
     actions
+}
+
+fn fails_writes(kind: FaultKind) -> bool {
+    kind.effects().disk == DiskEffect::Errors && kind.target() != TargetKind::Controller
 }
 
 /// Returns whether a restore of the quorum keeps what the scenario relies on. It undoes changes to ACLs and topics, and

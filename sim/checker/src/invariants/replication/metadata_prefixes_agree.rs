@@ -47,7 +47,7 @@ impl Check for MetadataPrefixesAgree {
                 }
                 Ok(())
             }
-            AnyEvent::Controller(ControllerEvent::SnapshotInstalled { next, digest })
+            AnyEvent::Controller(ControllerEvent::SnapshotInstalled { next, digest, .. })
             | AnyEvent::Replica(
                 ReplicaEvent::MetadataSnapshot { next, digest } | ReplicaEvent::MetadataImage { next, digest },
             ) => {
