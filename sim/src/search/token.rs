@@ -149,6 +149,7 @@ mod tests {
             let token = ReplayToken::of(&SimJob::of_self_test("isr/leader-power-loss", 0x5bd1, mutant));
             assert_eq!(ReplayToken::parse(&token.to_string()), Ok(token));
         }
+        assert_eq!(ReplayToken::parse("a.toml:2@1").unwrap().job, SimJob::new("a.toml", 2));
         assert_eq!(ReplayToken::parse("swarm:19@1").unwrap().job.seed, 19);
         assert!(ReplayToken::parse("5bd1").is_err());
         assert!(ReplayToken::parse("swarm:xyz@1").is_err());

@@ -40,7 +40,11 @@ topic = "orders"
 
 /// Runs a scenario and returns its outcome and all events except the simulator's own.
 fn node_events(scenario: &Scenario) -> (RunOutcome, Vec<String>) {
-    let outcome = run(scenario, 1, RunOptions { keep: Some(0..u64::MAX), ..RunOptions::default() });
+    let outcome = run(
+        &Scenario { all_checks: true, ..scenario.clone() },
+        1,
+        RunOptions { keep: Some(0..u64::MAX), ..RunOptions::default() },
+    );
     assert!(outcome.failure.is_none(), "{:?}\n{}", outcome.failure, outcome.event_log);
     let is_simulator_event = |line: &&String| line.contains(" n0 ");
     let others = outcome.kept.iter().filter(|line| !is_simulator_event(line));
@@ -103,7 +107,11 @@ fn run_lines(lines: &str, seed: u64) -> RunOutcome {
         "title = 't'\ncluster.defaults = 'short'\n{lines}\n[[topic]]\nname = 'orders'\n[[workload]]\n{producer}\n\
          properties = {{ 'request.timeout.ms' = 1000 }}"
     );
-    let outcome = run(&Scenario::parse(&text).expect("the scenario is valid"), seed, RunOptions::default());
+    let outcome = run(
+        &Scenario { all_checks: true, ..Scenario::parse(&text).expect("the scenario is valid") },
+        seed,
+        RunOptions::default(),
+    );
     assert!(outcome.failure.is_none(), "{:?}\n{}", outcome.failure, outcome.event_log);
     outcome
 }

@@ -65,9 +65,13 @@ timeline = [
 ]
 "#;
 
+fn with_all_checks(text: &str) -> Scenario {
+    Scenario { all_checks: true, ..Scenario::parse(text).expect("the scenario is valid") }
+}
+
 #[test]
 fn operator_who_lowers_min_isr_after_a_loss_gives_up_the_guarantee() {
-    let run = |text: &str| run::run(&Scenario::parse(text).expect("the scenario is valid"), 1, RunOptions::default());
+    let run = |text: &str| run::run(&with_all_checks(text), 1, RunOptions::default());
     let lowered = run(LOWERED_MIN_ISR);
     assert!(lowered.failure.is_none(), "{}", lowered.verdict());
     assert_eq!(lowered.unguaranteed_partitions, ["orders-0"]);
@@ -79,7 +83,7 @@ fn operator_who_lowers_min_isr_after_a_loss_gives_up_the_guarantee() {
 
 #[test]
 fn bug_in_one_partition_is_caught_after_another_has_lost_its_guarantee() {
-    let scenario = Scenario::parse(TWO_TOPICS).expect("the scenario is valid");
+    let scenario = with_all_checks(TWO_TOPICS);
     let correct = run::run(&scenario, 1, RunOptions::default());
     assert!(correct.failure.is_none(), "{}", correct.verdict());
     let mutated =
@@ -90,14 +94,13 @@ fn bug_in_one_partition_is_caught_after_another_has_lost_its_guarantee() {
 
 #[test]
 fn coordinator_that_loads_a_lost_log_violates_no_invariant() {
-    let outcome =
-        run::run(&Scenario::parse(LOST_COORDINATOR).expect("the scenario is valid"), 1, RunOptions::default());
+    let outcome = run::run(&with_all_checks(LOST_COORDINATOR), 1, RunOptions::default());
     assert!(outcome.failure.is_none(), "{}", outcome.verdict());
 }
 
 #[test]
 fn fault_budget_counts_a_shutdown_on_hung_disks_as_a_crash() {
-    let scenario = Scenario::parse(HUNG_SHUTDOWN).expect("the scenario is valid");
+    let scenario = with_all_checks(HUNG_SHUTDOWN);
     let outcome = run::run(&scenario, 1, RunOptions::default());
     assert!(outcome.failure.is_none(), "{}", outcome.verdict());
     assert_eq!(outcome.withheld_faults.get("stop-and-replace-disk"), Some(&1), "{:?}", outcome.omitted_steps);

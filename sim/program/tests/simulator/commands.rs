@@ -135,6 +135,19 @@ fn moved_run_directory_replays_shrinks_and_pins_without_its_scenario() {
 }
 
 #[test]
+fn replay_adds_the_checks_of_the_self_test_to_the_same_run() {
+    let project = Project::new();
+    let (of_user, _) = project.sim("replay ci/orders.toml --out run", 1);
+    assert!(of_user.contains("Checked Kafka's guarantees in ") && !of_user.contains("invariant"), "{of_user}");
+
+    for command in ["replay run --all-checks --out checked", "replay checked"] {
+        let (output, _) = project.sim(command, 1);
+        assert!(output.contains("no invariant violated"), "{output}");
+        assert!(output.contains(": the same as the recorded run"), "{output}");
+    }
+}
+
+#[test]
 fn run_that_differs_from_its_directory_is_explained_by_platform_or_commit() {
     let project = Project::new();
     project.sim("replay ci/orders.toml --out run", 1);
