@@ -76,6 +76,8 @@ struct Usage {
     transient: usize,
     kept: usize,
     written: usize,
+    /// Whether the files have shrunk, as when those of deleted topics go. That hides what was written meanwhile.
+    has_freed: bool,
     logged: usize,
 }
 
@@ -179,11 +181,18 @@ impl Subject {
             let _ = time::timeout(Duration::from_secs(1), stream.read(&mut BytesMut::new())).await;
         }
         drop(stream);
-        let written = self.settle().await.saturating_sub(used_bytes);
+        let used_afterwards = self.settle().await;
+        let written = used_afterwards.saturating_sub(used_bytes);
         let heap = CountingAllocator::usage();
         let kept = heap.live_bytes.max(0);
         let logged = self.log.lock().iter().map(String::len).sum();
-        Usage { transient: (heap.peak_bytes - kept) as usize, kept: kept as usize, written, logged }
+        Usage {
+            transient: (heap.peak_bytes - kept) as usize,
+            kept: kept as usize,
+            written,
+            has_freed: used_afterwards < used_bytes,
+            logged,
+        }
     }
 
     /// Checks the lowest and the highest version of each API on a plane.
@@ -228,7 +237,8 @@ impl Subject {
             true => (WRITE_ALLOWANCE_BYTES + 2 * frame_bytes + request.elements * WRITE_ELEMENT_BYTES, usize::MAX),
             false => (0, DENIED_KEPT_BYTES_MAX),
         };
-        let logged_max = if usage.written == 0 { LOGGED_BYTES_MAX } else { usize::MAX };
+        let has_deleted = usage.has_freed && self.has_rights && api.key == api::DELETE_TOPICS;
+        let logged_max = if usage.written > 0 || has_deleted { usize::MAX } else { LOGGED_BYTES_MAX };
         for (what, bytes, bytes_max) in [
             ("allocates", usage.transient, transient_max),
             ("keeps", usage.kept, kept_max),

@@ -27,7 +27,7 @@ pub fn describe_checks(outcomes: &[&RunOutcome]) -> Option<String> {
     let violations: u64 = outcomes.iter().map(|outcome| outcome.violations()).sum();
     let subject = match *scopes.first()? {
         CheckedScope::Cluster(_) if !is_self_test => {
-            let result = if violations == 0 { "none violated".to_owned() } else { counted(violations, "violation") };
+            let result = if violations == 0 { "all held".to_owned() } else { counted(violations, "violation") };
             return Some(format!("Checked Kafka's guarantees in {}: {result}.", describe_changes(&scopes)));
         }
         CheckedScope::Cluster(_) => describe_changes(&scopes),
@@ -117,7 +117,7 @@ mod tests {
         let exemptions = [("lost_record".to_owned(), 3)].into();
         assert_eq!(
             describe_checks(&[&RunOutcome { has_all_checks: false, exemptions, ..simulated() }]).unwrap(),
-            "Checked Kafka's guarantees in 2 ISR changes, 300 high-watermark advances, 1 election and 0 rebalances: none violated."
+            "Checked Kafka's guarantees in 2 ISR changes, 300 high-watermark advances, 1 election and 0 rebalances: all held."
         );
     }
 

@@ -2,11 +2,28 @@
 
 use gregor_analysis::run;
 use scenario::Scenario;
-use sim::{run::RunOptions, search};
-use std::ops::Range;
+use sim::{
+    built_in::{BuiltIn, Checkout, Platform},
+    run::RunOptions,
+    search,
+};
+use std::{ops::Range, sync::Once};
+
+/// Some seeds vary a built-in scenario.
+const SCENARIOS: &[(&str, &str)] =
+    &[("isr/stalled-follower", include_str!("../../../../scenarios/isr/stalled-follower.toml"))];
 
 /// The generated scenarios have faults that depend on the ledger, and steps that wait for events.
 fn assert_same_runs(seeds: Range<u64>) {
+    static INSTALLED: Once = Once::new();
+    let built_in = BuiltIn {
+        code_version: "00000000",
+        scenarios: SCENARIOS,
+        checkout: Checkout::default(),
+        platform: Platform::default(),
+    };
+    INSTALLED.call_once(|| built_in.install());
+
     for seed in seeds {
         let [of_user, of_self_test] = [false, true].map(|all_checks| {
             let scenario = Scenario { all_checks, ..search::generate(seed) };

@@ -312,7 +312,7 @@ pub struct ReplayArgs {
     /// Output format; `json` prints the history as JSON lines, or with --at the state as one document
     #[arg(short, long, value_enum, default_value = "table", conflicts_with_all = ["trace", "out"])]
     output: OutputFormat,
-    /// Also check how gregor works inside, as `gregor sim selftest` does. The run stays the same, and takes longer
+    /// Check how gregor works inside, and not only Kafka's guarantees. The run stays the same, and takes longer
     #[arg(long)]
     all_checks: bool,
     /// Also write the run's report, event log and scenario to this directory, even if the run passes

@@ -91,7 +91,7 @@ fn scenario_fails_when_it_misses_its_mark_and_repin_says_that_no_seed_reaches_it
 fn scenarios_run_twice_and_bisection_skips_a_commit_that_cannot_run_them() {
     let out = gregor(&["sim", "selftest", "scenarios", "outcomes/quota", "--seeds", "1", "--twice", "--hashes"]);
     let output = text(&out.stdout);
-    assert!(output.starts_with("outcomes/quota") && output.contains(" identical, 0 different"), "{output}");
+    assert!(output.starts_with("selftest:outcomes/quota") && output.contains(" identical, 0 different"), "{output}");
 
     let out = gregor(&["sim", "selftest", "scenarios", "missing.toml", "--bisect"]);
     assert_eq!(out.status.code(), Some(125), "{out:?}");
