@@ -7,7 +7,7 @@ use sim::{
     run::RunOptions,
     search,
 };
-use std::{ops::Range, sync::Once};
+use std::ops::Range;
 
 /// Some seeds vary a built-in scenario.
 const SCENARIOS: &[(&str, &str)] =
@@ -15,14 +15,13 @@ const SCENARIOS: &[(&str, &str)] =
 
 /// The generated scenarios have faults that depend on the ledger, and steps that wait for events.
 fn assert_same_runs(seeds: Range<u64>) {
-    static INSTALLED: Once = Once::new();
     let built_in = BuiltIn {
         code_version: "00000000",
         scenarios: SCENARIOS,
         checkout: Checkout::default(),
         platform: Platform::default(),
     };
-    INSTALLED.call_once(|| built_in.install());
+    built_in.install();
 
     for seed in seeds {
         let [of_user, of_self_test] = [false, true].map(|all_checks| {
