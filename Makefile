@@ -9,6 +9,10 @@ CARGO ?= cargo
 # The recipes look for the programs here, wherever the user's settings put the output of other projects.
 export CARGO_TARGET_DIR = $(CURDIR)/target
 GREGOR = target/debug/gregor
+# With EDIT=1, a development build compiles only what an edit has changed, and its simulated runs are slower.
+ifneq ($(filter-out 0,$(EDIT)),)
+export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/.cargo/rustc-incremental
+endif
 # `cluster`, `interop`, `conformance`, `upgrade-test` and `sweep` run the development build, or with RELEASE=1 an optimised one.
 OPTIMISED = $(filter-out 0,$(RELEASE))
 SERVER = $(if $(OPTIMISED),target/release/gregor,$(GREGOR))
@@ -60,7 +64,7 @@ install: release $(if $(OPTIMISED),simulator) ## Install a release build of greg
 cluster: server ## Start three local nodes with data under ./gregor-data; Ctrl-C stops them; RELEASE=1
 	$(SERVER) cluster start -n 3 --foreground
 
-build: ## Build gregor and its simulator, gregor-sim, in target/debug
+build: ## Build gregor and its simulator, gregor-sim, in target/debug; EDIT=1 builds incrementally
 	$(CARGO) build $(DEVELOPMENT)
 
 # A part of `build`, with the same features: everything but the simulator.
@@ -211,7 +215,7 @@ check-workflows: ## Check the workflows, the Compose files and the scripts of a 
 	packaging/compose/check
 	actionlint .github/workflows/*.yml sim/deployment-check/src/init/workflow.yml
 	shellcheck $(addprefix packaging/,archive cache-key check check-path gate install packages pgo sha256 strip version) \
-		.cargo/rustc testkit/build testkit/node/bin/gregor sim/with-mutants $(CHART_FILES)/*.sh
+		.cargo/rustc* testkit/build testkit/node/bin/gregor sim/with-mutants $(CHART_FILES)/*.sh
 
 deny: ## Check the dependencies' licences, sources and advisories; needs cargo-deny
 	$(CARGO) deny check
