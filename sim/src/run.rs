@@ -6,7 +6,7 @@
 use crate::{
     clock,
     event::{Budget, ClusterEvent},
-    invariants::{RunEnd, Tier},
+    invariants::RunEnd,
     recording::{
         RecordedEvent, Recorder, RecordingOptions,
         capture::CaptureOptions,
@@ -107,10 +107,10 @@ pub struct RunOptions {
 }
 
 impl RunOptions {
-    /// Returns whether the run is one of the self-test. A scenario's marks may be in the checks themselves.
+    /// Returns whether the run is one of the self-test.
     fn has_all_checks(&self, scenario: &Scenario) -> bool {
-        let tests_gregor = self.mutant.is_some() || self.only_invariant.is_some() || !scenario.marks.is_empty();
-        !self.unchecked && (scenario.all_checks || tests_gregor)
+        let tests_gregor = self.mutant.is_some() || self.only_invariant.is_some();
+        !self.unchecked && (scenario.needs_all_checks() || tests_gregor)
     }
 }
 
@@ -267,7 +267,7 @@ async fn play(
     if options.has_all_checks(&scenario) {
         cluster.shared().borrow_mut().inspects_nodes = true;
     } else {
-        cluster.shared().borrow_mut().checker.retain(&|invariant| invariant.tier == Tier::Guarantee);
+        cluster.shared().borrow_mut().checker.keep_only_guarantees();
     }
     if options.unchecked {
         cluster.shared().borrow_mut().checker.disable_checks();

@@ -267,6 +267,12 @@ impl Scenario {
         self.generated.is_some_and(|generated| !generated.pinned)
     }
 
+    /// Returns whether a run needs the checks of the self-test. Marks may be in those checks, and only they judge the time
+    /// with lasting faults and the idle time at the end.
+    pub fn needs_all_checks(&self) -> bool {
+        self.all_checks || !self.marks.is_empty() || self.lasting_faults || !self.final_idle_time.0.is_zero()
+    }
+
     /// Returns whether the self-test's search has generated the scenario.
     pub fn is_seed_of_self_test(&self) -> bool {
         self.all_checks && self.generated.is_some()

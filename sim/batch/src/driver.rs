@@ -100,7 +100,7 @@ pub fn variant_with(job: &SimJob, load: ScenarioLoader) -> Result<Variant, Strin
         variant.scenario = swarm::faults_over(&variant.scenario, job.seed);
     }
     // A run directory stores the scenario, so its replay has the same checks.
-    variant.scenario.all_checks |= job.all_checks;
+    variant.scenario.all_checks = job.all_checks || variant.scenario.needs_all_checks();
     Ok(variant)
 }
 

@@ -93,6 +93,8 @@ pub struct Scoreboard {
     repetitions: Vec<SimJob>,
     /// The repetitions with half of the mutants of a run whose process has died.
     halves: SortedSet<SimJob>,
+    /// The runs whose process has died, while the run without mutants is pending. That one may die too.
+    unexplained_deaths: Vec<SimJob>,
 }
 
 impl Scoreboard {
@@ -101,7 +103,7 @@ impl Scoreboard {
         let at_once = mutants.len();
         let cpu_seconds_max = cpu_time.as_secs_f64();
         let mutants = mutants.into_iter().map(|name| (name, MutantScore::default())).collect();
-        let (bugs, inquiries, repetitions, halves) = Default::default();
+        let (bugs, inquiries, repetitions, halves, unexplained_deaths) = Default::default();
         Self {
             mutants,
             bugs,
@@ -114,6 +116,7 @@ impl Scoreboard {
             inquiries,
             repetitions,
             halves,
+            unexplained_deaths,
         }
     }
 
@@ -176,12 +179,19 @@ impl Scoreboard {
     fn record(&mut self, job: &SimJob, outcome: &RunOutcome) {
         let has_died = process_failure(outcome).is_some();
         self.deaths += u64::from(has_died);
-        let is_half = self.halves.remove(job);
-        if has_died {
-            self.narrow_down_death(job);
-        }
-        if is_half {
+        if self.halves.remove(job) {
+            if has_died {
+                self.narrow_down_death(job);
+            }
             return;
+        }
+        if job.mutant.is_none() {
+            let of_seed: Vec<SimJob> = self.unexplained_deaths.extract_if(.., |died| died.seed == job.seed).collect();
+            for died in of_seed.iter().filter(|_| !has_died) {
+                self.narrow_down_death(died);
+            }
+        } else if has_died {
+            self.unexplained_deaths.push(job.clone());
         }
 
         // A death without a mutant can recur with each seed, and the benchmark must still end.
@@ -220,7 +230,7 @@ impl Scoreboard {
     fn narrow_down_death(&mut self, job: &SimJob) {
         let names: Vec<&str> = job.mutant.iter().flat_map(|names| names.split(',')).collect();
         match names[..] {
-            [] => {}
+            _ if names.iter().any(|name| self.mutants[*name].is_set_aside) => {}
             [name] => self.mutants.entry(name.to_owned()).or_default().is_set_aside = true,
             _ => {
                 for half in names.chunks(names.len().div_ceil(2)) {
@@ -277,21 +287,34 @@ mod tests {
         assert_eq!((board.cpu_seconds, board.bugs.len()), (100.0, 0));
     }
 
-    #[test]
-    fn scoreboard_sets_a_looping_mutant_aside_and_gives_its_time_to_the_others() {
+    /// Like [`score`], with runs whose process dies if `dies` says so.
+    fn score_with_deaths(dies: impl Fn(u64, &str) -> bool) -> Scoreboard {
         let mut board = Scoreboard::new(["a", "b", "c", "d"].map(String::from).into(), 1, Duration::from_secs(100));
         while let Some(job) = board.next_job() {
-            let loops = job.mutant.as_ref().is_some_and(|names| names.contains('c'));
+            let has_died = dies(job.seed, job.mutant.as_deref().unwrap_or_default());
             let death = RunFailure {
                 kind: FailureKind::Scenario,
                 name: analysis::failure::PROCESS_FAILURE.into(),
                 ..RunFailure::default()
             };
-            let cpu_seconds = if loops { 0.0 } else { 1.0 };
-            board.record(&job, &RunOutcome { failure: loops.then_some(death), cpu_seconds, ..RunOutcome::default() });
+            let cpu_seconds = if has_died { 0.0 } else { 1.0 };
+            board
+                .record(&job, &RunOutcome { failure: has_died.then_some(death), cpu_seconds, ..RunOutcome::default() });
         }
+        board
+    }
+
+    #[test]
+    fn scoreboard_sets_a_looping_mutant_aside_and_gives_its_time_to_the_others() {
+        let board = score_with_deaths(|_, names| names.contains('c'));
         assert_eq!(board.candidates().collect::<Vec<_>>(), ["a", "b", "d"]);
         assert_eq!((board.survivors().count(), board.deaths, board.runs), (4, 3, 100));
+    }
+
+    #[test]
+    fn scoreboard_sets_nothing_aside_for_a_seed_that_dies_without_mutants() {
+        let board = score_with_deaths(|seed, _| seed == 2);
+        assert_eq!((board.candidates().count(), board.deaths), (4, 2));
     }
 
     #[test]

@@ -274,6 +274,12 @@ impl InvariantChecker {
         self.index_invariants();
     }
 
+    /// Disables the invariants of the self-test, for a run that does not inspect its nodes.
+    pub fn keep_only_guarantees(&mut self) {
+        self.ledger.setup.hides_requests = true;
+        self.retain(&|invariant| invariant.tier == Tier::Guarantee);
+    }
+
     /// Disables the invariants that need any guarantee, for a run whose losses the ledger cannot know.
     pub fn permit_loss(&mut self) {
         self.retain(&|invariant| invariant.needs.is_empty());

@@ -78,7 +78,7 @@ fn why_rejected(ledger: &Ledger, exchange: &Exchange, answer: &Entry<'_>, tp: To
     let topic = &ledger.metadata.image.topic(tp.topic_id)?.name;
     let config =
         TopicConfig::resolve(&ledger.metadata.image, ledger.setup.node_properties.get(&exchange.broker)?, topic);
-    // `appends_match_model` has compared the timestamps with the configs.
+    // In the self-test, `appends_match_model` compares the timestamps with the configs.
     if answer.error() == ErrorCode::InvalidTimestamp {
         return Some(format!(
             "topic {topic} allows timestamps that are at most {} ms old and {} ms ahead: raise \

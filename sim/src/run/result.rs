@@ -273,7 +273,7 @@ impl RunOutcome {
         }
         let Some(RunFailure { kind, name, what, at_seconds, .. }) = &self.failure else {
             let assertions = if self.assertions.is_empty() { "" } else { " every assertion held," };
-            return format!("gregor violated no invariant,{assertions} and every outcome is as expected.");
+            return format!("gregor kept Kafka's guarantees,{assertions} and every outcome is as expected.");
         };
         if self.failed_assertion().is_some() {
             return format!("An assertion fails: {}.", what.trim_end_matches('.'));

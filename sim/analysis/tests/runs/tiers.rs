@@ -1,7 +1,7 @@
 //! A run with all checks is the same as one that checks only Kafka's guarantees.
 
 use gregor_analysis::run;
-use scenario::Scenario;
+use scenario::{Scenario, TimeSpan};
 use sim::{
     built_in::{BuiltIn, Checkout, Platform},
     run::RunOptions,
@@ -25,7 +25,12 @@ fn assert_same_runs(seeds: Range<u64>) {
 
     for seed in seeds {
         let [of_user, of_self_test] = [false, true].map(|all_checks| {
-            let scenario = Scenario { all_checks, ..search::generate(seed) };
+            let scenario = Scenario {
+                all_checks,
+                lasting_faults: false,
+                final_idle_time: TimeSpan::default(),
+                ..search::generate(seed)
+            };
             let outcome = run(&scenario, seed, RunOptions { record: true, ..RunOptions::default() });
             assert_eq!(outcome.has_all_checks, all_checks);
             assert!(outcome.failure.is_none(), "seed {seed}: {}", outcome.verdict());

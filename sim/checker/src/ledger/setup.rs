@@ -39,6 +39,8 @@ pub struct RunSetup {
     pub slow_groups: SortedMap<String, Duration>,
     /// The groups whose members crash at a poison record, and so may never get past it.
     pub crashing_groups: SortedSet<String>,
+    /// Whether the nodes report no requests, so that the ledger does not know which one has caused an event.
+    pub hides_requests: bool,
     /// Each group and topic for which the steps may leave no member.
     pub abandoned_topics: SortedSet<(String, String)>,
     /// How far the timestamp of a record may be ahead of the time at which it was sent.

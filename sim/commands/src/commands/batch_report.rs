@@ -454,13 +454,14 @@ impl<'a> BatchReport<'a> {
     fn omissions(&self) -> Vec<String> {
         let mut sentences = Vec::new();
         let mut generated = 0;
-        let mut withheld = SortedMap::<&str, u64>::new();
+        let mut withheld = 0;
+        let mut of_withheld = Vec::new();
+        let has_variants = self.variants().nth(1).is_some();
         for runs in self.variants() {
             if self.is_sweep() || runs[0].selected.is_none_or(|selected| selected.scenario.may_skip_any_step()) {
                 generated += runs.iter().map(|run| run.done.outcome.omitted_steps.len()).sum::<usize>();
-                for (kind, count) in runs.iter().flat_map(|run| &run.done.outcome.withheld_faults) {
-                    *withheld.entry(kind).or_default() += count;
-                }
+                withheld += runs.iter().flat_map(|run| run.done.outcome.withheld_faults.values()).sum::<u64>();
+                of_withheld.extend(describe_withheld(runs, has_variants));
                 continue;
             }
             let mut steps = SortedMap::<_, Vec<_>>::new();
@@ -474,26 +475,12 @@ impl<'a> BatchReport<'a> {
             }
             sentences.extend(steps.iter().map(|(step, runs)| format!("Omitted in {}: {step}.", describe_runs(runs))));
         }
-        let without_target = generated.saturating_sub(withheld.values().sum::<u64>() as usize);
+        let without_target = generated.saturating_sub(withheld as usize);
         if without_target > 0 {
             let steps = counted(without_target, "random step");
             sentences.push(format!("Omitted {steps}, for lack of a target or a condition."));
         }
-        let injected = self.injected_faults();
-        let of_injected_kinds: u64 =
-            withheld.iter().filter(|(kind, _)| injected.get(*kind) > Some(&0)).map(|(_, count)| count).sum();
-        if of_injected_kinds > 0 {
-            let steps = counted(of_injected_kinds, "random step");
-            sentences.push(format!("Omitted {steps} that the cluster might not have survived at that moment."));
-        }
-        withheld.retain(|kind, _| injected.get(kind) <= Some(&0));
-        if !withheld.is_empty() {
-            let counts: Vec<String> = withheld.iter().map(|(kind, count)| format!("{kind}={count}")).collect();
-            let advice = " This sweep says nothing about them: `gregor sim check` shows what they cost.";
-            let advice = if self.runs[0].selected.is_some() { advice } else { "" };
-            let counts = counts.join(" ");
-            sentences.push(format!("Withheld faults that the configuration may not survive: {counts}.{advice}"));
-        }
+        sentences.extend(of_withheld);
         sentences
     }
 
@@ -739,6 +726,39 @@ fn failed(runs: &[FinishedRun<'_>]) -> usize {
     runs.iter().filter(|run| run.done.has_failed()).count()
 }
 
+/// Describes the faults that the budget has withheld from the runs of one variant. What another variant has survived says
+/// nothing about this one.
+fn describe_withheld(runs: &[FinishedRun<'_>], names_variant: bool) -> Vec<String> {
+    let outcomes = || runs.iter().map(|run| &run.done.outcome);
+    let mut always = SortedMap::<&str, u64>::new();
+    let mut at_times = 0;
+    for (kind, count) in outcomes().flat_map(|outcome| &outcome.withheld_faults) {
+        if outcomes().any(|outcome| outcome.faults.get(kind) > Some(&0)) {
+            at_times += count;
+        } else {
+            *always.entry(kind).or_default() += count;
+        }
+    }
+
+    let subject = match runs[0].variant() {
+        _ if !names_variant => "the configuration".to_owned(),
+        Some(variant) => format!("{} with {variant}", runs[0].name()),
+        None => runs[0].name().to_owned(),
+    };
+    let mut sentences = Vec::new();
+    if at_times > 0 {
+        let steps = counted(at_times, "random step");
+        sentences.push(format!("Omitted {steps} that {subject} might not have survived at that moment."));
+    }
+    if !always.is_empty() {
+        let counts = Vec::from_iter(always.iter().map(|(kind, count)| format!("{kind}={count}"))).join(" ");
+        let advice = " This sweep says nothing about them: `gregor sim check` shows what they cost.";
+        let advice = if runs[0].selected.is_some() { advice } else { "" };
+        sentences.push(format!("Withheld faults that {subject} may not survive: {counts}.{advice}"));
+    }
+    sentences
+}
+
 /// Names the first of some runs of one variant, and lists the seeds of the others.
 fn describe_runs(runs: &[&FinishedRun<'_>]) -> String {
     let mut seeds: Vec<_> = runs.iter().map(|run| run.done.job.seed.to_string()).collect();
@@ -847,5 +867,28 @@ pub(super) mod tests {
         assert!(text.contains("BUG a<b, producer.acks=1, seed 6\n  Bug in gregor"), "{text}");
         assert!(text.contains("seed 1 (also seeds 2, 3, 4, 5)\n  This configuration misses"), "{text}");
         assert_eq!(text.matches("replay: ").count(), 2, "{text}");
+    }
+
+    #[test]
+    fn fault_counts_as_withheld_from_each_variant_that_never_got_it() {
+        let run = |source: &str, seed, injected| {
+            let outcome = RunOutcome {
+                faults: [("power-loss".to_owned(), injected)].into(),
+                withheld_faults: [("power-loss".to_owned(), 2)].into(),
+                ..RunOutcome::default()
+            };
+            JobResult { job: SimJob::new(source, seed), outcome, other_hash: None }
+        };
+        let selected = ["min.isr=1", "min.isr=2"].map(|variant| SelectedScenario {
+            source: variant.into(),
+            name: "orders".into(),
+            variant: Some(variant.into()),
+            scenario: Scenario::default(),
+        });
+        let all = vec![run("min.isr=1", 1, 0), run("min.isr=2", 1, 0), run("min.isr=2", 2, 1)];
+        let sentences = BatchReport::new(BatchCommand::Sweep, &selected, all).omissions();
+        let [of_weak, of_strong] = &sentences[..] else { panic!("{sentences:?}") };
+        assert!(of_weak.starts_with("Withheld faults that orders with min.isr=1 may not survive: power-loss=2."));
+        assert!(of_strong.starts_with("Omitted 4 random steps that orders with min.isr=2 might not"));
     }
 }

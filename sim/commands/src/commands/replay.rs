@@ -387,7 +387,8 @@ impl ReplayArgs {
         }
         if !self.trace {
             let is_whole_name = self.run.seed.is_none() && self.run.variant.is_none();
-            print!("{}", results::trace_command(&summary, if is_whole_name { &self.run.run } else { &summary.token }));
+            let name = if is_whole_name { &self.run.run } else { &summary.token };
+            print!("{}", results::trace_command(&summary, name, adds_checks));
         }
         let other_hash = run.recorded_hash.as_ref().filter(|hash| **hash != outcome.hash);
         let comparison = match other_hash {

@@ -107,14 +107,15 @@ pub fn single_run(run: &RunSummary) -> String {
 
 /// Returns a line with the command that prints the requests before a violation or a failed assertion, or nothing
 /// for any other result. `argument` names the run.
-pub fn trace_command(run: &RunSummary, argument: &str) -> String {
+pub fn trace_command(run: &RunSummary, argument: &str, adds_checks: bool) -> String {
     let (Some(failure), Some(subject)) = (&run.failure, &run.subject) else { return String::new() };
     let filter = match (subject.groups.first(), subject.partitions.first()) {
         (Some(group), _) => format!(" {}", option("--group", group)),
         (None, Some(partition)) => format!(" {}", option("--topic-partition", partition)),
         (None, None) => String::new(),
     };
-    format!("trace:  gregor sim replay {} --trace --at {:.3}s{filter}\n", quoted(argument), failure.at_seconds)
+    let checks = if adds_checks { " --all-checks" } else { "" };
+    format!("trace:  gregor sim replay {}{checks} --trace --at {:.3}s{filter}\n", quoted(argument), failure.at_seconds)
 }
 
 /// Formats what the command of a failed assertion has printed, or else the last events before that assertion failed.

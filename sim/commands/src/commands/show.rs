@@ -51,7 +51,7 @@ impl ShowArgs {
         print!("{}\n", format_event_log(&entries, &names, &filter));
         print!("{}", results::single_run(&summary));
         println!("\nreplay: gregor sim replay {}", results::quoted(&self.folder.to_string_lossy()));
-        print!("{}", results::trace_command(&summary, &self.folder.to_string_lossy()));
+        print!("{}", results::trace_command(&summary, &self.folder.to_string_lossy(), false));
         println!("report: {}", self.folder.join(folder::REPORT).display());
         Ok(ExitCode::SUCCESS)
     }

@@ -11,7 +11,8 @@
 //! local log may go beyond it. Disabling tiered storage is a request to delete the records that are only in the store.
 //!
 //! DeleteRecords has no topic id, so a late request or a retry deletes from a topic that has since got the same name. That
-//! topic's deletion must be the work of the request's handler. An acknowledgement says nothing about a topic if an earlier one
+//! topic's deletion must be the work of the request's handler, which only the self-test sees.
+//! An acknowledgement says nothing about a topic if an earlier one
 //! of its name has been deleted from as far. `deletions_match_request` still judges that response on the broker.
 //!
 //! One deletion can have both limits as its cause. A record need not be old if `retention.bytes` remain without it.
@@ -24,7 +25,7 @@
 
 use crate::{
     event::{ClientEvent, ClusterEvent, RecordTag},
-    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Verdict},
+    invariants::{AnyEvent, Check, EventKind, Invariant, Ledger, ObservedEvent, Tier, Verdict},
     ledger::Exemption,
     time::{SimTime, whole_millis},
 };
@@ -49,6 +50,7 @@ const HIGH_WATERMARK: i64 = -1;
 pub const INVARIANT: Invariant = Invariant {
     name: "deletion_is_allowed",
     description: "only committed records are deleted, by retention or on request",
+    tier: Tier::Guarantee,
     exceptions: &[Exemption::ClockError],
     ..Invariant::stateful::<DeletionIsAllowed>(&[
         EventKind::Log,
@@ -263,13 +265,16 @@ impl DeletionIsAllowed {
 
     /// Returns whether the running handler serves an operator's request that covers a deletion by the name of its topic.
     fn is_handling_request(&self, ledger: &Ledger, tp: TopicPartition, to: Offset) -> bool {
-        let Some(running) = ledger.requests.running() else { return false };
-        let Some(request) = running.request::<DeleteRecordsRequest>() else { return false };
         let is_own_name = |name: &str| ledger.metadata.topic_ids(name).contains(&tp.topic_id);
         if !self.requested_names.iter().any(|name| name.partition == tp.partition && is_own_name(&name.topic)) {
             return false;
         }
+        if ledger.setup.hides_requests {
+            return true;
+        }
 
+        let Some(running) = ledger.requests.running() else { return false };
+        let Some(request) = running.request::<DeleteRecordsRequest>() else { return false };
         let topics = request.topics.iter().filter(|topic| is_own_name(&topic.name));
         let mut partitions = topics.flat_map(|topic| &topic.partitions);
         partitions.any(|asked| {
