@@ -175,11 +175,12 @@ pub(crate) async fn open(
 
     // A crashed process may have created or deleted files without an fsync of the directory. A power loss could then
     // lose a new segment with all its flushed records, or restore truncated segments after newer records. That fsync
-    // must also precede any further step of recovery.
+    // must also precede any further step of recovery. The same holds for the removal of a journal's tag, which nearly
+    // every log of a crashed broker has.
     let has_further_steps =
         !torn.is_empty() || log.truncated_to.is_some() || has_lost_start || log_start_offset > log.log_start_offset;
     let is_left_to_caller = directory_sync == DirectorySync::ByCaller && !has_further_steps;
-    if dir_changed || recovery != RecoveryMode::Clean && !is_left_to_caller {
+    if dir_changed || (recovery != RecoveryMode::Clean || was_journaled) && !is_left_to_caller {
         disk.sync_directory(directory).await.map_err(|error| LogError::io("sync", directory, error))?;
     }
     let truncated_bytes = if torn.is_empty() { 0 } else { cut_torn_tail(&log, torn).await? };

@@ -45,14 +45,13 @@ impl LogLoader {
     }
 
     /// The journal has been replayed. Recovery may now cut the segment, and a journal on a disk that returns later must not
-    /// write to it.
+    /// write to it. `open` makes the removal durable.
     #[runtime::mutant("recovery-keeps-journal-tag", matches!(marker, Marker::Journal(_)) => false)]
-    fn remove_journal_tags(&mut self) -> Result<(), LogError> {
+    fn remove_journal_tags(&self) -> Result<(), LogError> {
         for marker in &self.markers {
             if matches!(marker, Marker::Journal(_)) {
                 crate::journal::check_present(&self.disk, &self.directory)?;
                 marker.remove(&self.disk, &self.directory)?;
-                self.dir_changed = true;
             }
         }
         Ok(())
