@@ -4,6 +4,7 @@ use gregor_analysis::run;
 use scenario::{Scenario, TimeSpan};
 use sim::{
     built_in::{BuiltIn, Checkout, Platform},
+    recording::RecordedEvent,
     run::RunOptions,
     search,
 };
@@ -31,9 +32,11 @@ fn assert_same_runs(seeds: Range<u64>) {
                 final_idle_time: TimeSpan::default(),
                 ..search::generate(seed)
             };
-            let outcome = run(&scenario, seed, RunOptions { record: true, ..RunOptions::default() });
+            let mut outcome = run(&scenario, seed, RunOptions { record: true, ..RunOptions::default() });
             assert_eq!(outcome.has_all_checks, all_checks);
             assert!(outcome.failure.is_none(), "seed {seed}: {}", outcome.verdict());
+            // `tracing` lets the thread of another test disable a log statement for all threads.
+            outcome.recorded.retain(|entry| !matches!(entry.what, RecordedEvent::Log { .. }));
             serde_json::json!([outcome.hash, outcome.outcomes, outcome.findings, outcome.recorded])
         });
         assert_eq!(of_user[0], of_self_test[0], "seed {seed}");
