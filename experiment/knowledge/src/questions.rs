@@ -15,7 +15,7 @@
 //! | A behaviour in which gregor is kinder | A full disk, or ZooKeeper | [`crate::differences`] |
 //!
 //! Open questions must be rare, or users learn to waive them unread. So each names the outcomes that it could worsen,
-//! and the [`Situation`] without which it cannot.
+//! and the `Situation` without which it cannot.
 
 mod facts;
 mod libraries;

@@ -25,7 +25,7 @@ const SCENARIOS_PER_MUTANT: usize = 3;
 /// A run that needs this many times the CPU time with a mutant counts as endless.
 const SLOWDOWN_MAX: u32 = 10;
 
-/// Executes a plan as [`driver::execute`] does, and shows its progress under a label.
+/// Executes a plan as [`crate::driver::execute`] does, and shows its progress under a label.
 pub type LabelledExecutor<'a> = &'a dyn Fn(&str, JobPlan) -> io::Result<Vec<JobResult>>;
 
 /// Draws the mutants in at most `parallel` processes, and returns them as the text of `benchmark.toml`.
